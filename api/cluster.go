@@ -11,8 +11,8 @@ const (
 	// HealthyLag is how many log entries a member may be behind the leader and still count as healthy. Lag matters
 	// because a member can't help to commit new entries until it has caught up.
 	HealthyLag = 256
-	// ClockShown is how far a member's clock may differ from the leader's before users are warned.
-	ClockShown = time.Second
+	// ClockOffsetWarning is how far a member's clock may differ from the leader's before users are warned.
+	ClockOffsetWarning = time.Second
 )
 
 // LeaderWait is how long a request waits for the cluster to have a leader before it fails. It is longer than an
@@ -33,8 +33,9 @@ type Cluster struct {
 	CanLose int             `json:"can_lose"`
 	Voters  int             `json:"voters"`
 	Members []ClusterMember `json:"members"`
-	// Forming explains why the responding node is not a working member of a cluster. It is empty if the node is one.
-	Forming string `json:"forming,omitempty"`
+	// NotMemberReason explains why the responding node is not a working member of a cluster. It is empty if the node is
+	// one.
+	NotMemberReason string `json:"forming,omitempty"`
 	// Faults lists problems with the cluster itself. There are two kinds: another cluster starts the same jobs, or the
 	// responding node can't take part in elections because its address is not confirmed.
 	Faults []string `json:"faults,omitempty"`
@@ -44,9 +45,9 @@ type Cluster struct {
 	ConfigDigest string `json:"config_digest,omitempty"`
 	// ConfigSource is "pushed" if a user uploaded the active configuration, and empty if it came from a node's files.
 	ConfigSource string `json:"config_source,omitempty"`
-	// LedMillis is how long the current leader has been leading, in milliseconds. It is null if the leader did not
-	// report it.
-	LedMillis *int64 `json:"led_ms"`
+	// LeaderTenureMillis is how long the current leader has been leading, in milliseconds. It is null if the leader did
+	// not report it.
+	LeaderTenureMillis *int64 `json:"led_ms"`
 	// Schedules is null if the responding node is not a working member of a cluster.
 	Schedules *Schedules `json:"schedules"`
 }
@@ -76,11 +77,12 @@ type Member struct {
 	Version string `json:"version,omitempty"`
 	// ConfigDigest is the digest of the member's own configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
-	// Seen is "alive", "gone", or empty if unknown. It comes from gossip, the status messages that nodes exchange
-	// directly, so it is available without a leader. It is only informational.
-	Seen string `json:"seen,omitempty"`
-	// Stuck says why a member that is running could not replace a lost one, such as "has no reliable link to sp-1".
-	Stuck string `json:"stuck,omitempty"`
+	// GossipState is "alive", "gone", or empty if unknown. It comes from gossip, the status messages that nodes
+	// exchange directly, so it is available without a leader. It is only informational.
+	GossipState string `json:"seen,omitempty"`
+	// UnfitReason says why a member that is running could not replace a lost one, such as "has no reliable link to
+	// sp-1".
+	UnfitReason string `json:"stuck,omitempty"`
 }
 
 // ClusterMember is a [Member] together with the status that it reports about itself.
@@ -92,11 +94,11 @@ type ClusterMember struct {
 	Problem string `json:"problem,omitempty"`
 	// Diverged is true if the member's copy of the state differed from the others' at the last comparison.
 	Diverged bool `json:"diverged,omitempty"`
-	// ComparedAt is the index of the log entry at which the member last hashed its state for that, or 0.
-	ComparedAt uint64 `json:"compared_at,omitempty"`
+	// ComparedAtIndex is the index of the log entry at which the member last hashed its state for that, or 0.
+	ComparedAtIndex uint64 `json:"compared_at,omitempty"`
 	// RoundTrips has the member's round trip to each other member in milliseconds, by name.
 	RoundTrips map[string]int64 `json:"round_trips_ms,omitempty"`
-	// FaultyLinkTo is the name of another member, if the link to it is the only reason for Stuck.
+	// FaultyLinkTo is the name of another member, if the link to it is the only reason for UnfitReason.
 	FaultyLinkTo string `json:"faulty_link_to,omitempty"`
 	// WriteMillis is how long a write to the member's log takes, including its syncs.
 	WriteMillis int64 `json:"write_ms,omitempty"`
@@ -105,16 +107,16 @@ type ClusterMember struct {
 	// ContactMillis is the time since the member's last contact with the leader, in milliseconds. It is null for the
 	// leader, or if unknown.
 	ContactMillis *int64 `json:"contact_ms"`
-	// ClockMillis is how far the member's clock is ahead, in milliseconds. It is negative if the clock is behind, and
-	// null if unknown.
-	ClockMillis *int64 `json:"clock_ms"`
+	// ClockOffsetMillis is how far the member's clock is ahead, in milliseconds. It is negative if the clock is behind,
+	// and null if unknown.
+	ClockOffsetMillis *int64 `json:"clock_ms"`
 	// Lag is the number of log entries that the leader has applied and this member has not. It is null for the leader,
 	// or if unknown.
 	Lag *int64 `json:"lag"`
 	// GoneSince is when an unreachable member left the cluster. It is null if no node saw it leave.
 	GoneSince Time `json:"gone_since"`
-	// SeenAddress is the address that the member advertises through gossip.
-	SeenAddress string `json:"seen_address,omitempty"`
+	// GossipAddress is the address that the member advertises through gossip.
+	GossipAddress string `json:"seen_address,omitempty"`
 	// DiskUsed is the usage of the file system that holds the member's data directory, in percent. It is null if the
 	// member did not report it.
 	DiskUsed *int `json:"disk_used"`
@@ -128,8 +130,8 @@ type ClusterMember struct {
 // IsLagging reports whether the member is more than [HealthyLag] entries behind the leader.
 func (m *ClusterMember) IsLagging() bool { return m.Lag != nil && *m.Lag > HealthyLag }
 
-// Obstacle says why the member isn't healthy, or returns "".
-func (m *ClusterMember) Obstacle() string {
+// UnhealthyReason says why the member isn't healthy, or returns "".
+func (m *ClusterMember) UnhealthyReason() string {
 	switch {
 	case m.State == "unreachable":
 		return cmp.Or(m.Problem, "does not answer")
@@ -140,9 +142,9 @@ func (m *ClusterMember) Obstacle() string {
 	case m.IsLagging():
 		return fmt.Sprintf("is catching up (%d entries behind)", *m.Lag)
 	case m.MissingSegments > 0:
-		return cmp.Or(m.Stuck, "is still copying output from the others")
+		return cmp.Or(m.UnfitReason, "is still copying output from the others")
 	default:
-		return m.Stuck
+		return m.UnfitReason
 	}
 }
 

@@ -125,10 +125,10 @@ func (r *Revision) describeJobChanges(maxNames int) string {
 // configuration files of the node that responded.
 type ConfigDetail struct {
 	ConfigInfo
-	// Texts has one entry for each problem in [ConfigInfo.Problems]. An entry shows the problem and the offending line,
-	// as "spctl config check" prints them.
-	Texts   []string   `json:"texts"`
-	History []Revision `json:"history"` // newest first; at most 20
+	// DiagnosticTexts has one entry for each problem in [ConfigInfo.Problems]. An entry shows the problem and the
+	// offending line, as "spctl config check" prints them.
+	DiagnosticTexts []string   `json:"texts"`
+	History         []Revision `json:"history"` // newest first; at most 20
 }
 
 // ConfigSource describes the active configuration and where it came from.
@@ -173,7 +173,7 @@ func SourceOf(r *model.Revision) string {
 type JobWarnings struct {
 	// Warnings has up to 20 entries. If no active job has the requested name, it also has notes that explain why that
 	// part of the files defines no job.
-	Warnings []model.Problem `json:"warnings"`
+	Warnings []model.Diagnostic `json:"warnings"`
 }
 
 // Reloaded is the response to a configuration reload. It reports the result of reading the files, and the revision that
@@ -190,16 +190,16 @@ type FilesRead struct {
 	// Node is the name of the leader, whose files were read.
 	Node string `json:"node"`
 	// InForce reports whether the files are active now. If they are not, Problems explains why.
-	InForce  bool            `json:"in_force"`
-	Problems []model.Problem `json:"problems"`
-	// Here describes the responding node's own files. It is set only if they differ from the active ones.
-	Here   *OwnFiles `json:"here,omitempty"`
-	Digest string    `json:"digest,omitempty"`
-	// Changes and Others are set only when a user switches back from a pushed configuration. Changes lists how the
-	// leader's files differ from the pushed ones.
+	InForce  bool               `json:"in_force"`
+	Problems []model.Diagnostic `json:"problems"`
+	// LocalFiles describes the responding node's own files. It is set only if they differ from the active ones.
+	LocalFiles *OwnFiles `json:"here,omitempty"`
+	Digest     string    `json:"digest,omitempty"`
+	// Changes and DifferingNodes are set only when a user switches back from a pushed configuration. Changes lists how
+	// the leader's files differ from the pushed ones.
 	Changes *ConfigChanges `json:"changes,omitempty"`
-	// Others names the nodes whose files differ from the leader's.
-	Others []string `json:"others,omitempty"`
+	// DifferingNodes names the nodes whose files differ from the leader's.
+	DifferingNodes []string `json:"others,omitempty"`
 }
 
 // OwnFiles describes how the configuration files on one node's disk differ from the cluster's active configuration.

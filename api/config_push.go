@@ -28,10 +28,10 @@ type ConfigPushed struct {
 	Valid   bool `json:"valid"` // true if the files have no errors
 	// Revision is the number of the revision that is active now. If the pushed files were not activated, Changes is
 	// relative to this revision.
-	Revision uint64          `json:"revision"`
-	Jobs     int             `json:"jobs"` // number of jobs in the files
-	Problems []model.Problem `json:"problems"`
-	Changes  *ConfigChanges  `json:"changes"` // null if the files have errors
+	Revision uint64             `json:"revision"`
+	Jobs     int                `json:"jobs"` // number of jobs in the files
+	Problems []model.Diagnostic `json:"problems"`
+	Changes  *ConfigChanges     `json:"changes"` // null if the files have errors
 	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
 	// "saltpeter_config".
 	Keys map[string][]string `json:"keys,omitempty"`

@@ -9,8 +9,8 @@ import (
 // Deletion estimates how many past runs, and how much of their output, would be deleted to meet the limits on stored
 // history.
 type Deletion struct {
-	Runs   int   `json:"runs"`
-	Output int64 `json:"output"` // in bytes
+	Runs        int   `json:"runs"`
+	OutputBytes int64 `json:"output"`
 }
 
 // String returns a text such as "about 12 runs and 30 MiB of output".
@@ -19,8 +19,8 @@ func (d Deletion) String() string {
 	if d.Runs > 0 {
 		parts = append(parts, units.FormatCount(d.Runs, "run"))
 	}
-	if d.Output > 0 {
-		parts = append(parts, units.FormatRoundedSize(d.Output)+" of output")
+	if d.OutputBytes > 0 {
+		parts = append(parts, units.FormatRoundedSize(d.OutputBytes)+" of output")
 	}
 	if len(parts) == 0 {
 		return "nothing"

@@ -19,9 +19,9 @@ type Matched struct {
 	Launcher   string   `json:"launcher"` // "salt" or "local"
 	// Pinged reports whether the machines were pinged. Only then is [MatchedMachine.Up] set.
 	Pinged bool `json:"pinged"`
-	// Failed lists the errors of Salt masters that could not evaluate the expression.
-	Failed   []string         `json:"failed,omitempty"`
-	Machines []MatchedMachine `json:"machines"` // sorted by name
+	// MasterErrors lists the errors of Salt masters that could not evaluate the expression.
+	MasterErrors []string         `json:"failed,omitempty"`
+	Machines     []MatchedMachine `json:"machines"` // sorted by name
 	// Unknown is the number of listed machines for which [MatchedMachine.Known] is false.
 	Unknown int `json:"unknown,omitempty"`
 	// Unchecked lists the machines that are left out although they might match. Their pillar has errors, or they are

@@ -19,12 +19,12 @@ type Event struct {
 	OK      *int   `json:"ok,omitempty"`
 	Counted *int   `json:"counted,omitempty"`
 	Actor   string `json:"actor,omitempty"`
-	// Again is true if the event corrects an earlier result, which the cluster had only assumed because the machine was
-	// silent.
-	Again bool   `json:"again,omitempty"`
-	Text  string `json:"text,omitempty"`
-	// Update is true in an alert-raised event that is an update, a summary or a reminder of an open alert.
-	Update bool `json:"update,omitempty"`
+	// IsCorrection is true if the event corrects an earlier result, which the cluster had only assumed because the
+	// machine was silent.
+	IsCorrection bool   `json:"again,omitempty"`
+	Text         string `json:"text,omitempty"`
+	// IsAlertUpdate is true in an alert-raised event that is an update, a summary or a reminder of an open alert.
+	IsAlertUpdate bool `json:"update,omitempty"`
 	// Retry is set in a run-finished event if the run will be retried. It is the time of the retry, which then decides
 	// the final result.
 	Retry Time `json:"retry,omitempty"`

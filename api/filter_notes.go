@@ -15,9 +15,9 @@ type FilterNotes struct {
 	HistoryFrom Time `json:"history_from,omitempty"`
 	// NothingDeleted is as in [RunCounts].
 	NothingDeleted bool `json:"nothing_deleted,omitempty"`
-	// ShorterJobs counts the selected jobs that may have lost runs or skips of the requested period to their own
+	// ShorterHistoryJobs counts the selected jobs that may have lost runs or skips of the requested period to their own
 	// limits. It is set only on the last page of a list of runs.
-	ShorterJobs int `json:"shorter_jobs,omitempty"`
+	ShorterHistoryJobs int `json:"shorter_jobs,omitempty"`
 	// OtherFailures is true if the state filter "failed" found no runs, but the broader [StateUnsuccessful] would.
 	OtherFailures bool `json:"other_failures,omitempty"`
 }

@@ -13,9 +13,9 @@ type RunCounts struct {
 	HistoryFrom Time `json:"history_from"`
 	// NothingDeleted is true if no run has ever left the history, so that nothing is missing before HistoryFrom.
 	NothingDeleted bool `json:"nothing_deleted,omitempty"`
-	// Shorter has the jobs whose history begins later than HistoryFrom, because they reached the limit on stored runs
-	// or skips. It maps each job's name to the start of its history.
-	Shorter map[string]Time `json:"shorter"`
+	// ShorterHistories has the jobs whose history begins later than HistoryFrom, because they reached the limit on
+	// stored runs or skips. It maps each job's name to the start of its history.
+	ShorterHistories map[string]Time `json:"shorter"`
 	// Notes reports unknown names in the filters.
 	Notes *FilterNotes `json:"notes,omitempty"`
 }
@@ -70,10 +70,10 @@ type RankedMachine struct {
 	FailureCount
 	// JobCount is the number of jobs that failed on this machine.
 	JobCount int `json:"job_count"`
-	// AloneJobCount is the number of jobs that failed on this machine while succeeding on nearly all others. See
-	// [FailureCount.Alone].
-	AloneJobCount int `json:"alone_job_count"`
-	// Jobs lists up to 10 of the failed jobs, in descending order of [FailureCount.Alone].
+	// FailedAloneJobCount is the number of jobs that failed on this machine while succeeding on nearly all others. See
+	// [FailureCount.FailedAlone].
+	FailedAloneJobCount int `json:"alone_job_count"`
+	// Jobs lists up to 10 of the failed jobs, in descending order of [FailureCount.FailedAlone].
 	Jobs []JobFailures `json:"jobs"`
 }
 
@@ -87,8 +87,9 @@ type JobFailures struct {
 // not start, or a machine that was lost or unreachable.
 type FailureCount struct {
 	Failed int `json:"failed"`
-	// Alone is the number of runs that failed on this machine but succeeded on at least 90% of their other machines.
-	Alone   int    `json:"alone"`
-	LastRun string `json:"last_run"` // the most recent failed run
-	Last    Time   `json:"last"`     // when LastRun was created
+	// FailedAlone is the number of runs that failed on this machine but succeeded on at least 90% of their other
+	// machines.
+	FailedAlone int    `json:"alone"`
+	LastRun     string `json:"last_run"` // the most recent failed run
+	Last        Time   `json:"last"`     // when LastRun was created
 }

@@ -19,9 +19,9 @@ type JobDetail struct {
 	Starts []JobStart `json:"starts"`
 	// Upcoming lists the next 5 scheduled times that won't be skipped.
 	Upcoming []Time `json:"upcoming"`
-	// Off lists the next 5 days, up to a year ahead, on which an exception such as a calendar keeps the job from
+	// DaysOff lists the next 5 days, up to a year ahead, on which an exception such as a calendar keeps the job from
 	// running.
-	Off []DayOff `json:"off,omitempty"`
+	DaysOff []DayOff `json:"off,omitempty"`
 	// FailingMachines lists up to 10 machines on which the job has failed and not succeeded since. The longest failure
 	// streak comes first.
 	FailingMachines []FailingMachine `json:"failing_machines"`
@@ -45,5 +45,6 @@ type FailingMachine struct {
 	// Line is the last line of the machine's output in the failed run, or else the reason for the failure.
 	Line   string `json:"line"`
 	InARow int    `json:"in_a_row"` // number of consecutive runs that failed on this machine
-	Of     int    `json:"of"`       // number of recent runs that InARow is based on; more than InARow if that is exact
+	// RunsExamined is the number of recent runs that InARow is based on. It exceeds InARow if that is exact.
+	RunsExamined int `json:"of"`
 }

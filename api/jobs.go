@@ -16,15 +16,15 @@ type Job struct {
 	Schedule Schedule `json:"schedule"`
 	// Next is the next scheduled start that won't be skipped because of a pause or maintenance window. It is null if
 	// none is known.
-	Next  Time `json:"next"`
-	Never bool `json:"never"` // true if the schedule has no future times
+	Next     Time `json:"next"`
+	NeverDue bool `json:"never"` // true if the schedule has no future times
 	// NextPlanned is like Next, but for planned starts: manual starts that users requested for a later time.
 	NextPlanned Time `json:"next_planned,omitempty"`
 	// PlannedStarts lists the pending planned starts, earliest first. It is set only when a single job is requested.
 	PlannedStarts []PlannedManualStart `json:"planned_starts,omitempty"`
 	// StartsInMaintenance lists the scheduled starts, among the next five, at which some of the job's machines will be
-	// in maintenance. If Never is true, an entry without a time describes what a start right now would find. The list
-	// is set only when a single job is requested. Despite its name, [Planned] describes any upcoming start.
+	// in maintenance. If NeverDue is true, an entry without a time describes what a start right now would find. The
+	// list is set only when a single job is requested. Despite its name, [Planned] describes any upcoming start.
 	StartsInMaintenance []Planned `json:"starts_in_maintenance,omitempty"`
 	// CatchUp is how long after a scheduled time a machine that was unreachable may still run the job late.
 	CatchUp float64 `json:"catch_up,omitempty"`
@@ -109,8 +109,8 @@ type Job struct {
 	OutputLimit int64 `json:"output_limit"`
 	// UseWrapper is true if Saltpeter's wrapper program runs the command, and false if Salt runs it directly.
 	UseWrapper bool `json:"use_wrapper"`
-	// Start says how the wrapper gets the command. The default is [model.StartClaim]: it asks the cluster.
-	Start string `json:"start"`
+	// StartMode says how the wrapper gets the command. The default is [model.StartClaim]: it asks the cluster.
+	StartMode string `json:"start"`
 	// Shell is "cmd", "powershell" or "pwsh". Empty means /bin/sh.
 	Shell string `json:"shell,omitempty"`
 
@@ -132,9 +132,9 @@ type Job struct {
 	Active int `json:"active"`
 	// LastRun is the newest run, or null if the history has none.
 	LastRun *Run `json:"last_run"`
-	// LastEnd is the finished run that determines the job's status. While the job is failing, that is the newest failed
-	// run. But if the newest run was killed or had no machines, LastEnd is that run.
-	LastEnd *Run `json:"last_end"`
+	// DecidingRun is the finished run that determines the job's status. While the job is failing, that is the newest
+	// failed run. But if the newest run was killed or had no machines, DecidingRun is that run.
+	DecidingRun *Run `json:"last_end"`
 	// Failing is true if the job has an open problem of any kind. Every list and count of failing jobs agrees with it.
 	Failing bool `json:"failing"`
 	// AwaitsRetry is true if one of the job's starts waits for a retry. Newer runs may have finished.
@@ -145,8 +145,8 @@ type Job struct {
 	HeldBackBy string   `json:"held_back_by,omitempty"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
-	// FailsElsewhere names the machines in FailsOn that did not fail in LastEnd. This happens when LastEnd was a rerun
-	// on only some of the failing machines.
+	// FailsElsewhere names the machines in FailsOn that did not fail in DecidingRun. This happens when DecidingRun was
+	// a rerun on only some of the failing machines.
 	FailsElsewhere []string `json:"fails_elsewhere,omitempty"`
 	// Problems lists what is wrong with the job, the worst first.
 	Problems []JobProblem `json:"problems,omitempty"`
@@ -214,15 +214,15 @@ type Schedule struct {
 
 // NextStarts lists a job's next scheduled times.
 type NextStarts struct {
-	Never bool     `json:"never"` // true if the schedule has no future times
-	Next  []Time   `json:"next"`
-	Off   []DayOff `json:"off,omitempty"`
+	NeverDue bool     `json:"never"` // true if the schedule has no future times
+	Next     []Time   `json:"next"`
+	DaysOff  []DayOff `json:"off,omitempty"`
 }
 
 // DayOff is a day on which a scheduled job does not run, because an exception such as a calendar excludes the day.
 type DayOff struct {
 	Day string `json:"day"` // the date, in the job's time zone
-	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks
+	// Reason is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks
 	// from 2026-01-10".
-	For string `json:"for"`
+	Reason string `json:"for"`
 }

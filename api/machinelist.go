@@ -4,7 +4,7 @@ package api
 type MachineList struct {
 	Total int `json:"total"` // number of machines that match the query
 	// Counts maps each [MachineSummary.State] to the number of machines in it. It has two more keys: "failed" counts
-	// the machines with a recent failure, and "old" counts those for which [MachineSummary.Old] is true.
+	// the machines with a recent failure, and "old" counts those for which [MachineSummary.VersionDiffers] is true.
 	Counts map[string]int `json:"counts"`
 	// Notable lists up to 200 machines that need attention or match the state filter. Machines that fail in runs that
 	// succeed elsewhere come first.
@@ -36,12 +36,12 @@ type MachineSummary struct {
 	Failed7d int `json:"failed_7d"`
 	// Failures has the details of the runs that Failed7d counts. It is null if there are none.
 	Failures *RankedMachine `json:"failures"`
-	// Heard is the time of the last report from the machine's wrapper, the program that runs commands there. It is null
-	// if the wrapper never reported.
-	Heard   Time   `json:"heard"`
-	Version string `json:"version"` // the wrapper's version
-	// Old reports whether the wrapper's version differs from the responding node's version.
-	Old bool `json:"old"`
+	// LastContact is the time of the last report from the machine's wrapper, the program that runs commands there. It
+	// is null if the wrapper never reported.
+	LastContact Time   `json:"heard"`
+	Version     string `json:"version"` // the wrapper's version
+	// VersionDiffers reports whether the wrapper's version differs from the responding node's version.
+	VersionDiffers bool `json:"old"`
 	// Window is the active maintenance window that covers the machine, or null.
 	Window *Window `json:"window"`
 	// Last lists the machine's latest runs, newest first. It is filled only when a single machine is requested.

@@ -15,15 +15,15 @@ type Machine struct {
 	// Signal is the number of the signal that ended the command, if any.
 	Signal int `json:"signal,omitempty"`
 
-	// Presumed reports whether the result is only assumed, because the machine went silent after it got permission to
+	// Assumed reports whether the result is only assumed, because the machine went silent after it got permission to
 	// start the command.
-	Presumed bool `json:"presumed"`
+	Assumed bool `json:"presumed"`
 	// Replaced is true if the result was first assumed, and the machine reported the real one later.
 	Replaced bool `json:"replaced,omitempty"`
-	// Back reports whether the machine was assumed lost, but has reconnected and is still running the command.
-	Back bool `json:"back,omitempty"`
-	// TwoHosts reports whether two hosts use this machine's name as their Salt minion ID.
-	TwoHosts bool `json:"two_hosts,omitempty"`
+	// Reconnected reports whether the machine was assumed lost, but has reconnected and is still running the command.
+	Reconnected bool `json:"back,omitempty"`
+	// DuplicateMinionID reports whether two hosts use this machine's name as their Salt minion ID.
+	DuplicateMinionID bool `json:"two_hosts,omitempty"`
 	// Killing reports whether a kill is pending.
 	Killing bool `json:"killing,omitempty"`
 	// Rebooting is set while the machine reboots. Its state is "started" then.
@@ -38,10 +38,10 @@ type Machine struct {
 	Ended    Time   `json:"ended"`            // the machine got its result
 	Launch   string `json:"launch,omitempty"` // ID of the Salt job (jid) that launched the wrapper
 
-	// Stored is the number of bytes of output that are stored.
-	Stored uint64 `json:"output_bytes"`
-	// LeftOut is the number of bytes of output that exceeded output_limit or are no longer stored.
-	LeftOut uint64 `json:"output_left_out"`
+	// OutputBytes is the number of bytes of output that are stored.
+	OutputBytes uint64 `json:"output_bytes"`
+	// OutputLeftOut is the number of bytes of output that exceeded output_limit or are no longer stored.
+	OutputLeftOut uint64 `json:"output_left_out"`
 
 	// Text explains the state, for example with an error message from Salt.
 	Text           string `json:"text,omitempty"`

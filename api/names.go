@@ -27,13 +27,14 @@ type NamedJob struct {
 	Description string `json:"description,omitempty"`
 }
 
-// HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
-func HasText(name, text string) bool {
+// NameMatchesSearch reports whether a name matches a search text. The text may be a substring of the name or a wildcard
+// pattern.
+func NameMatchesSearch(name, text string) bool {
 	return strings.Contains(name, text) || (model.IsPattern(text) && model.MatchPattern(text, name))
 }
 
-// JobHasText reports whether a job's name or description matches a search text. The name is matched with [HasText],
-// which allows wildcards. The description is matched by substring, ignoring case.
-func JobHasText(name, description, text string) bool {
-	return HasText(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
+// JobMatchesSearch reports whether a job's name or description matches a search text. The name is matched with
+// [NameMatchesSearch], which allows wildcards. The description is matched by substring, ignoring case.
+func JobMatchesSearch(name, description, text string) bool {
+	return NameMatchesSearch(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
 }

@@ -72,21 +72,21 @@ type Alert struct {
 // "output" or "start-dropped") causes only one.
 type Notification struct {
 	Time Time `json:"time"`
-	// Over is true if the alert ended, and false if it was raised.
-	Over bool `json:"over"`
+	// Resolved is true if the alert ended, and false if it was raised.
+	Resolved bool `json:"over"`
 	// Update is true if the notification reports no new problem, only the job's current status.
 	Update bool `json:"update,omitempty"`
 	Alert
 	// Waiting names the channels to which delivery is still pending.
 	Waiting []string `json:"waiting"`
-	// NotTold names the channels that rejected the notification, or that accepted nothing for a day.
-	NotTold []string `json:"not_told,omitempty"`
+	// NotDeliveredTo names the channels that rejected the notification, or that accepted nothing for a day.
+	NotDeliveredTo []string `json:"not_told,omitempty"`
 }
 
-// Told returns the names of the channels to which the notification was delivered.
-func (n *Notification) Told() []string {
+// DeliveredTo returns the names of the channels to which the notification was delivered.
+func (n *Notification) DeliveredTo() []string {
 	return slices.DeleteFunc(slices.Clone(n.Channels), func(name string) bool {
-		return slices.Contains(n.Waiting, name) || slices.Contains(n.NotTold, name)
+		return slices.Contains(n.Waiting, name) || slices.Contains(n.NotDeliveredTo, name)
 	})
 }
 
@@ -102,8 +102,8 @@ func (n *Notification) UpdateText() string {
 	}
 }
 
-// OverText says why the alert ended: "removed" if its job was removed, and otherwise "ok again".
-func (n *Notification) OverText() string {
+// ResolvedText says why the alert ended: "removed" if its job was removed, and otherwise "ok again".
+func (n *Notification) ResolvedText() string {
 	// When a job recovers, the notification always names the successful run. Without a run, the job was removed.
 	if n.Job != "" && n.Run == "" {
 		return "removed"
@@ -123,8 +123,8 @@ type ChannelTested struct {
 	Nodes   []ChannelTest `json:"nodes"`
 }
 
-// Masked shortens a URL to its scheme and host for display, because the rest may be a secret.
-func Masked(address string) string {
+// MaskURL shortens a URL to its scheme and host for display, because the rest may be a secret.
+func MaskURL(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {
 		return "…"

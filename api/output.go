@@ -37,11 +37,11 @@ type Stretch struct {
 	Remark string
 }
 
-// Stretches splits a chunk of output at its gaps, the places where bytes are missing. chunkOffset is the chunk's byte
+// SplitAtGaps splits a chunk of output at its gaps, the places where bytes are missing. chunkOffset is the chunk's byte
 // offset in the whole output, and isLastChunk is true if no more output follows.
 //
 // Without the split, the text before and after a gap would look like one line.
-func Stretches(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) (parts []Stretch) {
+func SplitAtGaps(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) (parts []Stretch) {
 	rest, restOffset := text, chunkOffset
 	for _, gap := range gaps {
 		pos := gap.Offset - restOffset
@@ -56,11 +56,11 @@ func Stretches(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChu
 	return append(parts, Stretch{Text: rest})
 }
 
-// Marked returns a copy of a chunk of output, with a marker line inserted wherever bytes are missing. Each marker gives
-// the number of missing bytes. The parameters are the same as for [Stretches].
-func Marked(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) []byte {
+// MarkGaps returns a copy of a chunk of output, with a marker line inserted wherever bytes are missing. Each marker
+// gives the number of missing bytes. The parameters are the same as for [SplitAtGaps].
+func MarkGaps(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) []byte {
 	var out []byte
-	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {
+	for _, part := range SplitAtGaps(text, chunkOffset, gaps, isLastChunk) {
 		out = append(out, part.Text...)
 		if part.LeftOut == 0 {
 			continue

@@ -18,7 +18,7 @@ func TestStretchesShowsEachGapOnce(t *testing.T) {
 		rendered := ""
 		for offset := 0; offset < len(text); offset += size {
 			end := min(offset+size, len(text))
-			for _, s := range Stretches([]byte(text[offset:end]), int64(offset), gaps, end == len(text)) {
+			for _, s := range SplitAtGaps([]byte(text[offset:end]), int64(offset), gaps, end == len(text)) {
 				rendered += string(s.Text)
 				if s.LeftOut > 0 {
 					rendered += fmt.Sprintf("<%d>", s.LeftOut)
@@ -29,7 +29,7 @@ func TestStretchesShowsEachGapOnce(t *testing.T) {
 			t.Errorf("in pieces of %d bytes: %s, want %s", size, rendered, want)
 		}
 	}
-	if got := Stretches(nil, 0, nil, true); len(got) != 1 || len(got[0].Text) != 0 {
+	if got := SplitAtGaps(nil, 0, nil, true); len(got) != 1 || len(got[0].Text) != 0 {
 		t.Errorf("Stretches(nil) = %v, want one empty stretch", got)
 	}
 }

@@ -8,8 +8,8 @@ type Who struct {
 	Role string `json:"role"`
 	// Groups limits the user to acting on the jobs of these groups. Null means all groups.
 	Groups []string `json:"groups"`
-	// How is the authentication method: "token", "cookie", "socket", "auth: none" or "api_read: open".
-	How string `json:"how"`
+	// AuthMethod is the authentication method: "token", "cookie", "socket", "auth: none" or "api_read: open".
+	AuthMethod string `json:"how"`
 }
 
 // Frame holds the cluster-wide status that every web page shows around its content.

@@ -34,8 +34,8 @@ type PlanHour struct {
 	Skipped int `json:"skipped"`
 	// Earlier lists up to 10 runs that start before this hour and will still be running when it begins.
 	Earlier []PlannedStart `json:"earlier"`
-	// Still is the total number of runs that continue into this hour, including those that Earlier omits.
-	Still int `json:"still"`
+	// EarlierCount is the total number of runs that continue into this hour, including those that Earlier omits.
+	EarlierCount int `json:"still"`
 	// Listed has the first starts of this hour, including skipped ones. All hours together list at most 1,500.
 	Listed []PlannedStart `json:"listed"`
 }
@@ -76,9 +76,9 @@ func (s *PlannedStart) BlockedText() string {
 
 // FrequentJob is a job that starts so often that a [Plan] lists it once, instead of listing each start.
 type FrequentJob struct {
-	Planned            // the job's first start in the period
-	Words       string `json:"words"`    // the schedule in English
-	UsualMillis int64  `json:"usual_ms"` // the expected duration, or 0 if unknown
+	Planned              // the job's first start in the period
+	ScheduleWords string `json:"words"`    // the schedule in English
+	UsualMillis   int64  `json:"usual_ms"` // the expected duration, or 0 if unknown
 }
 
 // These are the values of [Collision.Kind].
@@ -107,9 +107,9 @@ type Collision struct {
 	// overrun.
 	Overlap string `json:"overlap,omitempty"`
 
-	// Resource names the shared resource. It is set, with Places and Needed, only for the kind "resource".
+	// Resource names the shared resource. It is set, with Slots and Needed, only for the kind "resource".
 	Resource string `json:"resource,omitempty"`
-	Places   int    `json:"places,omitempty"` // number of slots that the resource has
+	Slots    int    `json:"places,omitempty"` // number of slots that the resource has
 	Needed   int    `json:"needed,omitempty"` // number of slots that the runs need
 
 	// Machines names up to 3 of the shared machines, and MachineCount is their total number. Both are based on the

@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Problem is the body of an error response. It follows RFC 9457, and adds an error code, a hint, a retryable flag and a
-// list of details.
-type Problem struct {
+// ErrorBody is the body of an error response. It follows RFC 9457, and adds an error code, a hint, a retryable flag and
+// a list of details.
+type ErrorBody struct {
 	Type      string          `json:"type"` // "urn:saltpeter:error:" followed by the code
 	Title     string          `json:"title"`
 	Status    int             `json:"status"`
@@ -20,12 +20,12 @@ type Problem struct {
 	Code      model.ErrorCode `json:"code"`
 	Hint      string          `json:"hint,omitempty"`
 	Retryable bool            `json:"retryable"`
-	Errors    []ProblemDetail `json:"errors,omitempty"`
+	Errors    []ErrorDetail   `json:"errors,omitempty"`
 	RequestID string          `json:"request_id,omitempty"`
 }
 
-// ProblemDetail is one of the errors in a [Problem], with its position in the request body or in a file.
-type ProblemDetail struct {
+// ErrorDetail is one of the errors in a [Diagnostic], with its position in the request body or in a file.
+type ErrorDetail struct {
 	// Pointer is a JSON pointer into the request body, or a path in the configuration.
 	Pointer string `json:"pointer,omitempty"`
 	File    string `json:"file,omitempty"`
@@ -55,16 +55,16 @@ var httpErrorsByCode = map[model.ErrorCode]struct {
 	model.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
 }
 
-// NewProblem converts err to the body of an error response. If err has no error code, its text is hidden, and it is
+// NewErrorBody converts err to the body of an error response. If err has no error code, its text is hidden, and it is
 // reported as a timeout or an internal error.
-func NewProblem(err error) Problem {
+func NewErrorBody(err error) ErrorBody {
 	apiErr := toPublicError(err)
 	httpErr, ok := httpErrorsByCode[apiErr.Code]
 	if !ok {
 		httpErr = httpErrorsByCode[model.CodeInternal]
 	}
 
-	p := Problem{
+	p := ErrorBody{
 		Type:      "urn:saltpeter:error:" + string(apiErr.Code),
 		Title:     httpErr.title,
 		Status:    httpErr.status,
@@ -74,7 +74,7 @@ func NewProblem(err error) Problem {
 		Retryable: Retryable(apiErr.Code),
 	}
 	for _, d := range apiErr.Problems {
-		p.Errors = append(p.Errors, ProblemDetail{
+		p.Errors = append(p.Errors, ErrorDetail{
 			Pointer: d.Path, File: d.File, Line: d.Line, Col: d.Col, Message: d.Message, Hint: d.Hint,
 		})
 	}
@@ -94,20 +94,20 @@ func toPublicError(err error) *model.Error {
 		WithHint("search the node's log for the request id")
 }
 
-// Err converts the problem back to an error that a client can show. It is the inverse of [NewProblem].
-func (p Problem) Err() *model.Error {
+// Err converts the problem back to an error that a client can show. It is the inverse of [NewErrorBody].
+func (p ErrorBody) Err() *model.Error {
 	e := &model.Error{Code: p.Code, Message: p.Detail, Hint: p.Hint}
 	e.Message = cmp.Or(e.Message, p.Title)
 	for _, d := range p.Errors {
-		e.Problems = append(e.Problems, model.Problem{
+		e.Problems = append(e.Problems, model.Diagnostic{
 			File: d.File, Line: d.Line, Col: d.Col, Path: d.Pointer, Level: "error", Message: d.Message, Hint: d.Hint,
 		})
 	}
 	return e
 }
 
-// LookFirst is the hint that users get when a write request fails, but may have taken effect anyway.
-const LookFirst = "the request may have taken effect: check before you retry"
+// CheckBeforeRetryHint is the hint that users get when a write request fails, but may have taken effect anyway.
+const CheckBeforeRetryHint = "the request may have taken effect: check before you retry"
 
 // Retryable reports whether a request that failed with the given error code may succeed a moment later, on the same
 // node or another. A request that failed with CodeTimeout may already have taken effect.

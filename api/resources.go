@@ -4,8 +4,8 @@ package api
 // which limits how many commands may use it at the same time.
 type ResourceUse struct {
 	Name string `json:"name"` // "*" is the resource that all jobs use
-	// Most is the number of slots. If PerMachine is set, each machine has that many.
-	Most       int  `json:"most"`
+	// Slots is the number of slots. If PerMachine is set, each machine has that many.
+	Slots      int  `json:"most"`
 	PerMachine bool `json:"per_machine"`
 	// Used is the number of slots in use.
 	Used    int        `json:"used"`

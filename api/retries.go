@@ -37,8 +37,8 @@ func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r
 // AwaitsRetry reports whether the run failed, and its retry has not started yet.
 func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 
-// AsStart returns r with the counts of its whole start. Unless r is a retry, that is r itself.
-func (r *Run) AsStart() *Run {
+// WithStartCounts returns r with the counts of its whole start. Unless r is a retry, that is r itself.
+func (r *Run) WithStartCounts() *Run {
 	if r.Retry == nil || r.Retry.Counts == nil {
 		return r
 	}
@@ -47,8 +47,8 @@ func (r *Run) AsStart() *Run {
 	return &start
 }
 
-// AsStart is like [Run.AsStart].
-func (r *RunSummary) AsStart() *RunSummary {
+// WithStartCounts is like [Run.WithStartCounts].
+func (r *RunSummary) WithStartCounts() *RunSummary {
 	if r.Retry == nil || r.Retry.Counts == nil {
 		return r
 	}

@@ -5,15 +5,15 @@ type RunDetail struct {
 	Run Run `json:"run"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64 `json:"usual_ms"`
-	// Job reports whether the run's job still exists.
-	Job bool `json:"job"`
+	// JobExists reports whether the run's job still exists.
+	JobExists bool `json:"job"`
 	// WaitsFor describes what the run's machines are waiting for: another run, or shared resources. It is empty if
 	// nothing blocks them.
 	WaitsFor string `json:"waits_for,omitempty"`
 	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
 	BlockingRun string `json:"blocking_run,omitempty"`
-	// Command, Function and User are those of [Job], as they were when the run was created. They outlast a change or
-	// the removal of the job.
+	// Command, Function and User are those of [JobExists], as they were when the run was created. They outlast a change
+	// or the removal of the job.
 	Command  string `json:"command"`
 	Function string `json:"function,omitempty"`
 	User     string `json:"user,omitempty"`
@@ -33,10 +33,10 @@ type RunDetail struct {
 	KillGrace int64 `json:"kill_grace_ms"`
 	// OutputLimit is the maximum stored output for each machine, in bytes.
 	OutputLimit int64 `json:"output_limit"`
-	// Attempts lists the first run and its retries, oldest first. The Together field holds their combined result. Both
-	// fields are omitted if there was no retry.
-	Attempts []RunSummary `json:"attempts,omitempty"`
-	Together *Together    `json:"together,omitempty"`
+	// Attempts lists the first run and its retries, oldest first. The CombinedResult field holds their combined result.
+	// Both fields are omitted if there was no retry.
+	Attempts       []RunSummary `json:"attempts,omitempty"`
+	CombinedResult *Together    `json:"together,omitempty"`
 	// Rerun helps a user decide whether to repeat the run. It is set only if the run has ended, its job still exists,
 	// and it failed or was killed on some machine.
 	Rerun *RerunCheck `json:"rerun,omitempty"`
@@ -57,16 +57,16 @@ type MachineGroup struct {
 	State  string `json:"state"`
 	Code   int    `json:"code"`
 	Signal int    `json:"signal,omitempty"`
-	// Presumed reports whether the result is only assumed, because the machines went silent.
-	Presumed bool     `json:"presumed"`
+	// Assumed reports whether the result is only assumed, because the machines went silent.
+	Assumed  bool     `json:"presumed"`
 	Count    int      `json:"count"`
 	Machines []string `json:"machines"` // names of the first 200 machines
 
-	// Same reports whether the output of all the machines ends with the same text. The comparison ignores each
+	// SimilarOutput reports whether the output of all the machines ends with the same text. The comparison ignores each
 	// machine's own name. For machines that did not succeed, it also ignores numbers, IDs and times.
-	Same bool `json:"same"`
-	// Identical is like Same, but ignores only each machine's own name.
-	Identical bool `json:"identical,omitempty"`
+	SimilarOutput bool `json:"same"`
+	// IdenticalOutput is like SimilarOutput, but ignores only each machine's own name.
+	IdenticalOutput bool `json:"identical,omitempty"`
 	// Line is the message that the machines have in common, in the form of [Message.Text], or empty if there is none.
 	// It is the output line that explains a failure, the reason that the cluster recorded, or the last line of output.
 	Line string `json:"line"`

@@ -69,8 +69,8 @@ type Run struct {
 	Killed    Time   `json:"killed"` // when the run was killed, or null
 	// KilledAfterEnd is true if the kill stopped no command, and only canceled a pending retry or catch-up run.
 	KilledAfterEnd bool `json:"killed_after_end,omitempty"`
-	// Back is the number of machines that were assumed lost but are still running the command.
-	Back int `json:"back,omitempty"`
+	// ReconnectedMachines is the number of machines that were assumed lost but are still running the command.
+	ReconnectedMachines int `json:"back,omitempty"`
 	// Rebooting lists the started machines that are rebooting.
 	Rebooting []Rebooting `json:"rebooting,omitempty"`
 
@@ -162,8 +162,8 @@ type Killed struct {
 // is true.
 const StateUnsuccessful = "unsuccessful"
 
-// RunWords returns the names of all run states, as they appear in the API.
-func RunWords() (names []string) {
+// RunStateNames returns the names of all run states, as they appear in the API.
+func RunStateNames() (names []string) {
 	// RunClaimed is the first state, and RunNoTargets is the last.
 	for s := model.RunClaimed; s <= model.RunNoTargets; s++ {
 		names = append(names, s.String())
@@ -171,16 +171,16 @@ func RunWords() (names []string) {
 	return names
 }
 
-// MachineWords returns the names of all states of a machine in a run, as they appear in the API.
-func MachineWords() (names []string) {
+// TargetStateNames returns the names of all states of a machine in a run, as they appear in the API.
+func TargetStateNames() (names []string) {
 	for _, s := range model.TargetStates() {
 		names = append(names, s.String())
 	}
 	return names
 }
 
-// CauseWords returns all values of [Run.Cause].
-func CauseWords() []string {
+// CauseNames returns all values of [Run.Cause].
+func CauseNames() []string {
 	return []string{
 		model.CauseTick, model.CauseMisfire, model.CauseManual, model.CauseRerun, model.CauseRetry,
 		model.CauseAfter, model.CauseExec, model.CauseCatchUp,

@@ -2,19 +2,19 @@ package api
 
 // These are the values of [SaltState.Result], from most to least severe.
 const (
-	// StateError means that Salt gave no answer, or applied no states because they didn't compile.
-	StateError = "error"
-	// StateFailed means that Salt could not apply the state.
-	StateFailed = "failed"
-	// StateWouldChange means that a test run found that applying the state would change the machine.
-	StateWouldChange = "would-change"
-	// StateChanged means that applying the state changed the machine.
-	StateChanged = "changed"
+	// SaltStateError means that Salt gave no answer, or applied no states because they didn't compile.
+	SaltStateError = "error"
+	// SaltStateFailed means that Salt could not apply the state.
+	SaltStateFailed = "failed"
+	// SaltStateWouldChange means that a test run found that applying the state would change the machine.
+	SaltStateWouldChange = "would-change"
+	// SaltStateChanged means that applying the state changed the machine.
+	SaltStateChanged = "changed"
 )
 
 // SaltStateResults returns the values of [SaltState.Result], from most to least severe.
 func SaltStateResults() []string {
-	return []string{StateError, StateFailed, StateWouldChange, StateChanged}
+	return []string{SaltStateError, SaltStateFailed, SaltStateWouldChange, SaltStateChanged}
 }
 
 // SaltStates lists the Salt states that changed, would change or failed in a set of runs. A Salt state is one step of

@@ -33,9 +33,9 @@ type SearchEnd struct {
 	Complete bool `json:"complete"`
 	// NextCursor continues the search with older runs. It is empty if there are none.
 	NextCursor string `json:"next_cursor"`
-	// Reached is how far back the search got: the creation time of the newest unsearched run. It is null if no runs
-	// remain.
-	Reached Time `json:"reached"`
+	// SearchedBackTo is how far back the search got: the creation time of the newest unsearched run. It is null if no
+	// runs remain.
+	SearchedBackTo Time `json:"reached"`
 	// Unreadable is the number of damaged output files on the responding node.
 	Unreadable int `json:"unreadable"`
 	// Missing counts the runs that this response would have searched, but whose output is no longer stored.
@@ -45,9 +45,9 @@ type SearchEnd struct {
 	HistoryFrom Time `json:"history_from"`
 	// NothingDeleted is as in [RunCounts].
 	NothingDeleted bool `json:"nothing_deleted,omitempty"`
-	// ShorterJobs counts the selected jobs that have a shorter history than the others, too short to cover the
-	// requested period. [RunCounts.Shorter] names them.
-	ShorterJobs int `json:"shorter_jobs"`
+	// ShorterHistoryJobs counts the selected jobs that have a shorter history than the others, too short to cover the
+	// requested period. [RunCounts.ShorterHistories] names them.
+	ShorterHistoryJobs int `json:"shorter_jobs"`
 	// Notes reports unknown names in the filters.
 	Notes *FilterNotes `json:"notes,omitempty"`
 	// Before is the value that the server encodes in NextCursor. Runs with lower numbers were not searched.

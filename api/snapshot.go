@@ -16,21 +16,21 @@ type RestoreOptions struct {
 
 // Restored is the result of restoring a backup, or of a dry run of the restore.
 type Restored struct {
-	DryRun     bool            `json:"dry_run"`
-	Backup     backup.Metadata `json:"backup"`
-	Totals     backup.Totals   `json:"totals"`
-	Cluster    string          `json:"cluster"`    // ID of the cluster that is restored into
-	Before     uint64          `json:"before"`     // the cluster's log index before the restore
-	Unfinished int             `json:"unfinished"` // number of runs in progress before the restore
+	DryRun      bool            `json:"dry_run"`
+	Backup      backup.Metadata `json:"backup"`
+	Totals      backup.Totals   `json:"totals"`
+	Cluster     string          `json:"cluster"`    // ID of the cluster that is restored into
+	IndexBefore uint64          `json:"before"`     // the cluster's log index before the restore
+	Unfinished  int             `json:"unfinished"` // number of runs in progress before the restore
 	// Index is the log index at which the restored state became active. It is 0 for a dry run.
 	Index uint64 `json:"index"`
 	Epoch uint64 `json:"epoch"` // number that increases with each restore
 	// Ended counts the machines whose command was unfinished when the backup was made. The restore marks them as ended.
 	Ended int `json:"ended"`
 	// LeftOut is the number of bytes of output that neither the backup nor the cluster has.
-	LeftOut uint64 `json:"left_out"`
-	Members int    `json:"members"`
-	Reached int    `json:"reached"` // number of members that have applied the restore so far
+	LeftOut        uint64 `json:"left_out"`
+	Members        int    `json:"members"`
+	MembersApplied int    `json:"reached"` // number of members that have applied the restore so far
 	// Deletes estimates how much of the backup's history will be deleted, because it exceeds the limits that are active
 	// after the restore. The deletion happens after the time set by history_delay.
 	Deletes Deletion `json:"deletes,omitzero"`

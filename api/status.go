@@ -13,8 +13,8 @@ type Status struct {
 	Stale  bool   `json:"stale"`
 	Auth   string `json:"auth"`             // the auth setting; "none" if authentication is off
 	Banner string `json:"banner,omitempty"` // see [Banner]
-	// Forming explains why the node is not a working member of a cluster. It is empty if the node is one.
-	Forming string `json:"forming,omitempty"`
+	// NotMemberReason explains why the node is not a working member of a cluster. It is empty if the node is one.
+	NotMemberReason string `json:"forming,omitempty"`
 	// RestoredParts is how many parts of a backup the nodes have received, during a restore.
 	RestoredParts int `json:"restored_parts,omitempty"`
 
@@ -29,8 +29,8 @@ type Status struct {
 	// Channels lists only the notification channels that currently can't deliver messages. [Notifications] lists all
 	// channels.
 	Channels []Channel `json:"channels,omitempty"`
-	// NotTold lists the channels that gave up on delivering a notification within the last day.
-	NotTold []Channel `json:"not_told,omitempty"`
+	// ChannelsThatGaveUp lists the channels that gave up on delivering a notification within the last day.
+	ChannelsThatGaveUp []Channel `json:"not_told,omitempty"`
 	// Heartbeats lists the jobs for which calling heartbeat_url fails.
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
 
@@ -110,8 +110,8 @@ type ConfigInfo struct {
 	// a pushed configuration is active.
 	Source string `json:"source,omitempty"`
 	// Valid reports whether the node's files have no errors. Only such files can become active.
-	Valid    bool            `json:"valid"`
-	Problems []model.Problem `json:"problems"`
+	Valid    bool               `json:"valid"`
+	Problems []model.Diagnostic `json:"problems"`
 }
 
 // JobsInfo counts the active jobs.
@@ -139,11 +139,11 @@ type FeedInfo struct {
 
 // Reader reports how far the cluster's events have been delivered to one destination, such as an Elasticsearch server.
 type Reader struct {
-	Name   string `json:"name"`   // "elasticsearch" or "opensearch"
-	Next   uint64 `json:"next"`   // number of the first undelivered event
-	Behind uint64 `json:"behind"` // count of undelivered events
-	Oldest Time   `json:"oldest"` // time of the oldest undelivered event, or null if there is none
-	Moved  Time   `json:"moved"`  // when delivery last made progress
+	Name         string `json:"name"`   // "elasticsearch" or "opensearch"
+	Next         uint64 `json:"next"`   // number of the first undelivered event
+	Behind       uint64 `json:"behind"` // count of undelivered events
+	Oldest       Time   `json:"oldest"` // time of the oldest undelivered event, or null if there is none
+	LastProgress Time   `json:"moved"`  // when delivery last made progress
 	// Refused is the number of events that the destination rejected permanently.
 	Refused uint64 `json:"refused"`
 	Refusal string `json:"refusal,omitempty"` // the reason for the last rejection

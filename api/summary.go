@@ -25,10 +25,10 @@ type JobSummary struct {
 	Recent []Start `json:"recent"`
 
 	// Next is the next start that won't be skipped, or null if none is known.
-	Next     Time   `json:"next"`
-	Words    string `json:"words"`    // the schedule in English
-	Timezone string `json:"timezone"` // the schedule's time zone
-	Expr     string `json:"expr"`     // the schedule expression, or the first of several
+	Next          Time   `json:"next"`
+	ScheduleWords string `json:"words"`    // the schedule in English
+	Timezone      string `json:"timezone"` // the schedule's time zone
+	Expr          string `json:"expr"`     // the schedule expression, or the first of several
 	// NextPlanned is like Next, but for manual starts that users requested for a later time.
 	NextPlanned Time `json:"next_planned,omitempty"`
 

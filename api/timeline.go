@@ -17,15 +17,16 @@ type Timeline struct {
 
 	// Lanes has one entry for each troubled job, most recent problem first. If the request has a search text, the other
 	// matching jobs get a lane too. There are at most 60 lanes.
-	Lanes []Lane   `json:"lanes"`
-	Calm  []string `json:"calm"`  // names of the jobs that ran and are not troubled
-	Quiet int      `json:"quiet"` // number of jobs without a start in the period so far; see also Later
+	Lanes          []Lane   `json:"lanes"`
+	UntroubledJobs []string `json:"calm"` // names of the jobs that ran and are not troubled
+	// number of jobs without a start in the period so far; see also JobsDueLater
+	JobsWithoutStart int `json:"quiet"`
 	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
 	Events []TimelineEvent `json:"events"`
 
-	// Later is the number of jobs that have not started yet but will start during the period. The Quiet count includes
-	// them.
-	Later int `json:"later"`
+	// JobsDueLater is the number of jobs that have not started yet but will start during the period. The
+	// JobsWithoutStart count includes them.
+	JobsDueLater int `json:"later"`
 	// Troubled is the number of troubled jobs, including those without a lane.
 	Troubled int `json:"troubled"`
 	// Unlisted is the number of failed runs and skipped starts that Events omits.
@@ -49,7 +50,7 @@ type Lane struct {
 	Skipped []Span `json:"skipped"`
 	Running []Span `json:"running"`
 	Planned []Span `json:"planned"`
-	Off     []Span `json:"off"` // maintenance windows and pauses
+	Windows []Span `json:"off"` // maintenance windows and pauses
 	Killed  []Span `json:"killed,omitempty"`
 	// UsualMillis is the expected duration of a run, or 0 if unknown.
 	UsualMillis int64 `json:"usual_ms,omitempty"`

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Banner is the warning that all users see while authentication is off.
-const Banner = "authentication is off (auth: none): anyone who can reach this port can start and kill jobs"
+// AuthOffBanner is the warning that all users see while authentication is off.
+const AuthOffBanner = "authentication is off (auth: none): anyone who can reach this port can start and kill jobs"
 
 // A token's secret is "sp_" followed by 240 random bits, encoded as 48 letters and digits.
 const (
@@ -54,8 +54,8 @@ type Token struct {
 type Whoami struct {
 	Name string `json:"name"`
 	Role string `json:"role"`
-	// How is the authentication method: "token", "socket", "auth: none" or "api_read: open".
-	How string `json:"how"`
+	// AuthMethod is the authentication method: "token", "socket", "auth: none" or "api_read: open".
+	AuthMethod string `json:"how"`
 	// From is the socket or address that the request came from.
 	From string `json:"from"`
 }

@@ -20,14 +20,14 @@ type Trouble struct {
 	//   - "machine": their failures point to the same machine
 	//   - "message": they fail with the same message
 	//   - "job": nothing, because the group is a single job
-	Kind    string       `json:"kind"`
-	Machine string       `json:"machine,omitempty"`
-	Only    bool         `json:"only,omitempty"`    // true if the jobs fail on no machine other than Machine
-	Line    string       `json:"line"`              // the most frequent message, in the form of [Message.Text]
-	Similar bool         `json:"similar,omitempty"` // true if the jobs' messages differ in numbers, IDs or times
-	Saying  int          `json:"saying"`            // number of jobs that fail with the message in Line
-	Since   Time         `json:"since"`             // when the earliest of the failures began
-	Jobs    []FailingJob `json:"jobs"`
+	Kind          string       `json:"kind"`
+	Machine       string       `json:"machine,omitempty"`
+	OnlyOnMachine bool         `json:"only,omitempty"`    // true if the jobs fail on no machine other than Machine
+	Line          string       `json:"line"`              // the most frequent message, in the form of [Message.Text]
+	Similar       bool         `json:"similar,omitempty"` // true if the jobs' messages differ in numbers, IDs or times
+	JobsWithLine  int          `json:"saying"`            // number of jobs that fail with the message in Line
+	Since         Time         `json:"since"`             // when the earliest of the failures began
+	Jobs          []FailingJob `json:"jobs"`
 }
 
 // FailingJob is a job that has an open problem.
@@ -53,8 +53,8 @@ type FailingJob struct {
 	FailsElsewhere bool `json:"fails_elsewhere,omitempty"`
 	// Messages lists up to 3 failure messages, most frequent first. It is filled only for a new failure.
 	Messages []MachineLine `json:"messages"`
-	// Read is the number of machines whose failure message was read. It is at most 1,000.
-	Read int `json:"read"`
+	// MachinesRead is the number of machines whose failure message was read. It is at most 1,000.
+	MachinesRead int `json:"read"`
 }
 
 // MachineLine is a failure message, together with the number of machines that reported it.

@@ -20,7 +20,7 @@ type machineAPIBackend struct {
 
 // findLocalSaltMaster returns the Salt master on this host, or nil if there is none.
 func (a *App) findLocalSaltMaster() (launchers.Master, error) {
-	if m := a.opts.Seams.Salt; m != nil { // a test hook
+	if m := a.opts.Hooks.Salt; m != nil { // a test hook
 		return m, nil
 	}
 	return launchers.FindLocalMaster(&a.opts.Node, a.log)
@@ -30,8 +30,8 @@ func (a *App) findLocalSaltMaster() (launchers.Master, error) {
 // launcher is not available on this node.
 func (a *App) launcherFor(settings *model.Settings) scheduler.Launcher {
 	l := a.salt.Launcher(settings)
-	if l != nil && a.opts.Seams.Launcher != nil { // a test hook
-		l = a.opts.Seams.Launcher(l)
+	if l != nil && a.opts.Hooks.WrapLauncher != nil { // a test hook
+		l = a.opts.Hooks.WrapLauncher(l)
 	}
 	return l
 }

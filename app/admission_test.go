@@ -61,11 +61,11 @@ func TestTransferToStoppedNodeFails(t *testing.T) {
 			down = "c"
 		}
 		tc.stop(down)
-		_, err := leader.members.Transfer(tc.t.Context(), model.Actor{Name: "ann"}, "n-"+down)
+		_, err := leader.members.TransferLeader(tc.t.Context(), model.Actor{Name: "ann"}, "n-"+down)
 		if model.CodeOf(err) != model.CodeConflict || err.Error() != "n-"+down+" does not answer" {
 			t.Errorf("transfer to a stopped node = %v, want CodeConflict naming it", err)
 		}
-		got, err := leader.members.Transfer(tc.t.Context(), model.Actor{Name: "ann"}, "")
+		got, err := leader.members.TransferLeader(tc.t.Context(), model.Actor{Name: "ann"}, "")
 		if err != nil || got.To == got.From {
 			t.Errorf("transfer to any node = %+v, %v, want a new leader", got, err)
 		}
@@ -86,7 +86,7 @@ func TestMemberRestoresItsNodeRecord(t *testing.T) {
 			t.Fatal("the record of b was not deleted")
 		}
 		time.Sleep(5 * time.Second)
-		if got := leader.roster.Lookup("b"); got.Name != "n-b" || got.Commands != int(fsm.NewestCode) {
+		if got := leader.roster.Lookup("b"); got.Name != "n-b" || got.MaxCommandCode != int(fsm.NewestCode) {
 			t.Errorf("record = %+v, want n-b with the newest command code", got)
 		}
 	})

@@ -45,7 +45,7 @@ func TestRerunSelectsAllFailingMachines(t *testing.T) {
 		request := model.StartRequest{Job: "job-00", Machines: []string{machine}}
 		g.addRunWithCodes(request, request.Machines, exitWith(code))
 
-		got, err := summary.SelectFailingMachines(g.View(), "job-00")
+		got, err := summary.FailingMachinesForRerun(g.View(), "job-00")
 		if err != nil || !slices.Equal(got.Machines, fleet[1:]) {
 			t.Errorf("after a rerun on %s: got %d machines, %v; want all but the first",
 				machine, len(got.Machines), err)
@@ -58,12 +58,14 @@ func TestRerunSelectsAllFailingMachines(t *testing.T) {
 func BenchmarkFailingFleet(b *testing.B) {
 	const jobs = 20
 	changedRuns := index.NewChangeTracker()
-	g := newGeneratorWithJobs(b, jobs+1, func(ch fsm.Change) { changedRuns.Record(ch.Index, ch.Runs, ch.Whole) })
+	g := newGeneratorWithJobs(b, jobs+1, func(ch fsm.Change) {
+		changedRuns.Record(ch.Index, ch.Runs, ch.StateReplaced)
+	})
 	fleet := numberedMachines(10_000)
 	for i := range jobs {
 		g.addRunWithCodes(model.StartRequest{Job: fmt.Sprintf("job-%02d", i)}, fleet, exitWith(1))
 	}
-	srv, err := server.New(server.Config{Node: benchNode{store: g.Store}, Touched: changedRuns})
+	srv, err := server.New(server.Config{Node: benchNode{store: g.Store}, ChangeTracker: changedRuns})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -41,7 +41,7 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 
 	view := b.state.View()
 	validFiles := b.files.LatestValid()
-	isWaitingToJoin := b.membership.Standing == member.Waiting
+	isWaitingToJoin := b.membership.State == member.Joining
 	if !isWaitingToJoin || validFiles == nil {
 		return view, nil
 	}
@@ -67,7 +67,7 @@ func (b apiBackend) Start(
 	ctx context.Context, actor model.Actor, req model.StartRequest,
 ) (*model.Run, error) {
 	// The idempotency key makes it safe to retry the request, for example after a leader change.
-	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
+	req.IdempotencyKey = cmp.Or(req.IdempotencyKey, uuid.NewV4().String())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (b apiBackend) Start(
 // PlanStart plans a manual run for a later time, and returns the ID that the run will have. Unlike Start, it also works
 // while no Salt master is available.
 func (b apiBackend) PlanStart(ctx context.Context, actor model.Actor, req model.StartRequest) (string, error) {
-	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
+	req.IdempotencyKey = cmp.Or(req.IdempotencyKey, uuid.NewV4().String())
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, &fsm.StartRun{Request: req})
 	if err != nil {
 		return "", err
@@ -100,7 +100,7 @@ func (b apiBackend) CancelPlannedStart(ctx context.Context, actor model.Actor, i
 func (b apiBackend) Exec(
 	ctx context.Context, actor model.Actor, def model.Job, req model.StartRequest,
 ) (*model.Run, error) {
-	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
+	req.IdempotencyKey = cmp.Or(req.IdempotencyKey, uuid.NewV4().String())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
 		return nil, err
 	}
@@ -153,7 +153,8 @@ func (b apiBackend) checkLauncherAvailable(
 	if !known && req.Job != model.ExecJob {
 		return nil // the state machine rejects an unknown job with a better error
 	}
-	if view.HasIdempotencyKey(actor.KeyPrefix+req.Key) || view.HasIdempotencyKey(req.Key) {
+	if view.HasIdempotencyKey(actor.IdempotencyPrefix+req.IdempotencyKey) ||
+		view.HasIdempotencyKey(req.IdempotencyKey) {
 		return nil // this is a retry, and the caller gets the run that the first attempt created
 	}
 	if b.launcherFor(view.Settings()) != nil {
@@ -224,7 +225,8 @@ func (b apiBackend) LiftWindow(
 
 // MarkKnown records that a user knows about a job's failure. If off is true, it removes that mark.
 func (b apiBackend) MarkKnown(ctx context.Context, actor model.Actor, job, remark string, off bool) error {
-	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
+	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor,
+		&fsm.MarkKnown{Job: job, Remark: remark, Unmark: off})
 	return err
 }
 
@@ -266,8 +268,8 @@ func (b apiBackend) RevokeTokenKeepingStarts(
 	return result.Token, err
 }
 
-// Source returns the file and line that define the job, or "" if this node's files don't contain that definition.
-func (b apiBackend) Source(job string, definition model.Digest) string {
+// JobSource returns the file and line that define the job, or "" if this node's files don't contain that definition.
+func (b apiBackend) JobSource(job string, definition model.Digest) string {
 	return b.files.JobLocation(job, definition)
 }
 
@@ -289,28 +291,28 @@ func (b apiBackend) Output(ctx context.Context, ref model.TargetRef) (summary.Ou
 	return reader, nil
 }
 
-// Scan searches the stored output. It returns the number of segment files that could not be read completely.
-func (b apiBackend) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
-	return b.scanner.Scan(ctx, s)
+// ScanOutput searches the stored output. It returns the number of segment files that could not be read completely.
+func (b apiBackend) ScanOutput(ctx context.Context, s *grep.ScanRequest) (int, error) {
+	return b.scanner.ScanOutput(ctx, s)
 }
 
 func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.changes) }
 
-// Contact returns the leader's name and the time since this node last had contact with a leader.
-func (b apiBackend) Contact() summary.LeaderContact {
+// LastLeaderContact returns the leader's name and the time since this node last had contact with a leader.
+func (b apiBackend) LastLeaderContact() summary.LeaderContact {
 	contact := summary.LeaderContact{
-		Name:    b.roster.Name,
-		Leader:  b.roster.NameOf(b.node.LeaderID()),
-		Working: b.membership.Problem() == "",
+		NodeName: b.roster.Name,
+		Leader:   b.roster.NameOf(b.node.LeaderID()),
+		IsMember: b.membership.NotWorkingReason() == "",
 	}
-	contact.Age, contact.Known = b.node.LeaderContact()
-	if contact.Known {
+	contact.Age, contact.HadContact = b.node.LeaderContact()
+	if contact.HadContact {
 		return contact
 	}
 	// This process has never had contact with a leader, so count from the last log entry that it has applied.
 	if lastEntryAt := b.node.Status().AsOf; !lastEntryAt.IsZero() {
 		contact.Age = max(b.wallClock().Sub(lastEntryAt), 0)
-		contact.Known = true
+		contact.HadContact = true
 	}
 	return contact
 }
@@ -318,7 +320,7 @@ func (b apiBackend) Contact() summary.LeaderContact {
 func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status() }
 
 // Reload makes the leader reread its configuration files. If this node is a follower, it also rereads its local files.
-// The result's Here field is set if the local files are invalid or differ from the active configuration.
+// The result's LocalFiles field is set if the local files are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor model.Actor, force bool) (api.FilesRead, error) {
 	req := configsync.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
@@ -338,9 +340,9 @@ func (b apiBackend) Reload(ctx context.Context, actor model.Actor, force bool) (
 	case err != nil:
 		return result, err
 	case diff != nil:
-		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
+		result.LocalFiles = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
 	case b.files.LatestValid() == nil && !b.state.View().Revision().Pushed: // the files matter, but have errors
-		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: false}
+		result.LocalFiles = &api.OwnFiles{Node: b.roster.Name, Valid: false}
 	}
 	return result, nil
 }
@@ -366,7 +368,7 @@ func (b apiBackend) UseFiles(
 	ctx context.Context, actor model.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {
 	// Source makes the files replace the pushed configuration.
-	req := configsync.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision}
+	req := configsync.ReloadRequest{Actor: actor, ReplacePushed: true, DryRun: dryRun, BaseRevision: baseRevision}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil {
 		return result, err
@@ -376,7 +378,7 @@ func (b apiBackend) UseFiles(
 		hasOtherFiles := m.ConfigDigest != "" && m.ConfigDigest != result.Digest
 		isLeader := m.Name == result.Node
 		if hasOtherFiles && !isLeader {
-			result.Others = append(result.Others, m.Name)
+			result.DifferingNodes = append(result.DifferingNodes, m.Name)
 		}
 	}
 	return result, nil

@@ -21,8 +21,8 @@ import (
 func TestKillSucceedsAfterLostResponse(t *testing.T) {
 	var dropResponse atomic.Bool
 	adjust := func(o *Options) {
-		inner := o.Seams.Cluster
-		o.Seams.Cluster = func(c *cluster.Config) {
+		inner := o.Hooks.ClusterConfig
+		o.Hooks.ClusterConfig = func(c *cluster.Config) {
 			inner(c)
 			handler := c.Handler
 			c.Handler = func(ctx context.Context, kind byte, req any) (any, error) {
@@ -108,10 +108,10 @@ func TestSourceLocatesActiveJob(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		a := tc.leader()
 		j, ok := a.state.View().Job("j")
-		if got := a.apiBackend.Source("j", j.Digest); !ok || got != "jobs.yaml:2" {
+		if got := a.apiBackend.JobSource("j", j.Digest); !ok || got != "jobs.yaml:2" {
 			t.Errorf("Source = %q, want jobs.yaml:2", got)
 		}
-		if got := a.apiBackend.Source("j", model.Digest{1}); got != "" {
+		if got := a.apiBackend.JobSource("j", model.Digest{1}); got != "" {
 			t.Errorf("Source of another definition = %q, want empty", got)
 		}
 	})

@@ -130,7 +130,7 @@ func New(opts Options) (*App, error) {
 		opts:         opts,
 		stateChecker: statecheck.New(),
 		scrubber:     statecheck.NewScrubber(),
-		wallClock:    opts.Seams.Wall, // nil except in tests
+		wallClock:    opts.Hooks.Wall, // nil except in tests
 		registry:     prometheus.NewRegistry(),
 		startedAt:    time.Now(),
 		raftFailed:   make(chan error, 1),
@@ -199,7 +199,7 @@ func (a *App) Run(ctx context.Context) error {
 		start(a.checkKeyFile)
 		start(a.localStandbys.Run)
 		start(a.segments.Fetch)
-		start(a.members.WatchReserve)
+		start(a.members.WatchHealth)
 		start(a.reportRemovedNodes)
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
 		g.Go(func() error { return a.scrubber.Run(ctx, a.state, a.node.VerifyFiles) })
@@ -299,13 +299,13 @@ func (a *App) Close() error {
 // channels.
 func (a *App) newEventForwarder() *delivery.EventForwarder {
 	return &delivery.EventForwarder{
-		Cluster: a.membership.ClusterID,
-		Node:    a.opts.Node.Name,
-		State:   a.state,
-		Feed:    output.NewFeed(a.state, a.changes),
-		Outputs: a.outputs,
-		Page:    a.pageURL,
-		Log:     a.log.With("component", "documents"),
+		ClusterID: a.membership.ClusterID,
+		NodeName:  a.opts.Node.Name,
+		State:     a.state,
+		Feed:      output.NewFeed(a.state, a.changes),
+		Outputs:   a.outputs,
+		PageURL:   a.pageURL,
+		Log:       a.log.With("component", "documents"),
 	}
 }
 
@@ -319,7 +319,7 @@ func (a *App) newOutageReporter() *delivery.OutageReporter {
 			age, known := a.node.LeaderContact()
 			return known && age < maxContactAge
 		},
-		File: filepath.Join(a.opts.Node.DataDir, "outage.json"),
+		StateFile: filepath.Join(a.opts.Node.DataDir, "outage.json"),
 	}
 }
 
@@ -332,7 +332,7 @@ func (a *App) newDiskFailureReporter() *delivery.DiskFailureReporter {
 			free, total := a.diskGuard.Free()
 			return hasLeader() && 100*free >= health.MinFreeDiskPercent*total
 		},
-		File: filepath.Join(a.opts.Node.DataDir, "disk-failed"),
+		MarkerPrefix: filepath.Join(a.opts.Node.DataDir, "disk-failed"),
 	}
 }
 
@@ -354,12 +354,12 @@ func (a *App) reportRemovedNodes(ctx context.Context) error {
 // newJobLogSink returns the sink that writes this node's job log files.
 func (a *App) newJobLogSink() *sinks.LogFiles {
 	return sinks.NewLogFiles(sinks.Options{
-		Feed:    output.NewFeed(a.state, a.changes),
-		Outputs: a.outputs,
-		Dir:     a.jobLogDir,
-		HasRoom: func(dir string) bool { return a.diskGuard.AllowJobLogs(dir, a.state.SnapshotSize()) },
-		Cursor:  filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
-		Logger:  a.log.With("component", "sinks"),
+		Feed:         output.NewFeed(a.state, a.changes),
+		Outputs:      a.outputs,
+		Dir:          a.jobLogDir,
+		HasDiskSpace: func(dir string) bool { return a.diskGuard.AllowJobLogs(dir, a.state.SnapshotSize()) },
+		CursorPath:   filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
+		Logger:       a.log.With("component", "sinks"),
 
 		IsCaughtUp: a.caughtUp.Load,
 	})

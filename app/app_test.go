@@ -89,9 +89,9 @@ func TestHistoryFileRespectsFreeSpace(t *testing.T) {
 	var history *spill.File
 	// This is more than the disk reserve, as it would be after the previous process freed its history file.
 	free.Store(160 << 20)
-	a, err := New(Options{Node: mustNodeConfig(t, dir), Seams: Hooks{
-		Room:    func() (uint64, uint64) { return free.Load(), diskSize },
-		Machine: func(o *fsm.Options) { history = o.Shelf },
+	a, err := New(Options{Node: mustNodeConfig(t, dir), Hooks: Hooks{
+		DiskSpace:  func() (uint64, uint64) { return free.Load(), diskSize },
+		FSMOptions: func(o *fsm.Options) { history = o.SpillFile },
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -12,10 +12,10 @@ import (
 // it after applying each entry.
 func (a *App) recordStateChange(change fsm.Change) {
 	// changedRuns tells the API which of its summaries to update.
-	if change.Empty { // the entry had no commands
+	if change.IsBarrier { // the entry had no commands
 		a.changedRuns.Advance(change.Index)
 	} else {
-		anyRunMayHaveChanged := change.Whole || change.Epoch // after a snapshot, a restore or a recovery
+		anyRunMayHaveChanged := change.StateReplaced || change.NewEpoch // after a snapshot, a restore or a recovery
 		a.changedRuns.Record(change.Index, change.Runs, anyRunMayHaveChanged)
 	}
 	if change.Checkpoint != nil {
@@ -29,12 +29,12 @@ func (a *App) recordStateChange(change fsm.Change) {
 func (a *App) notifyComponents(change fsm.Change) {
 	// A new epoch means that a restore or recovery has replaced the state. What the gateway knows about its wrappers is
 	// then obsolete.
-	if change.Epoch {
+	if change.NewEpoch {
 		a.log.Warn("a new epoch began", "component", "fsm", "index", a.state.AppliedIndex())
 		a.gateway.DisconnectWrappers()
 	}
 
-	jobsOrSettingsChanged := change.Plan
+	jobsOrSettingsChanged := change.NeedsReplan
 	if jobsOrSettingsChanged {
 		a.files.NotifyApplied()
 		a.updateLogLevel()

@@ -36,7 +36,7 @@ func (a *App) inspectAfterCheckpoint(ctx context.Context) api.Cluster {
 		isPending = false
 		for _, host := range a.healthReports.QueryHostReports(waitCtx, a.node.Members()) {
 			awaitsScrub := host.Scrubbing && time.Since(start) < scrubWait
-			isPending = isPending || awaitsScrub || (host.State.Index <= before && !host.Behind)
+			isPending = isPending || awaitsScrub || (host.StateHash.Index <= before && !host.Behind)
 		}
 	}
 	status, _ := a.members.Inspect(ctx)

@@ -32,8 +32,9 @@ func (tc *testCluster) advanceTime(d time.Duration, onPoll func()) {
 	tc.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for name, a := range tc.nodes {
-			if j, ok := a.state.View().Job("tick"); ok && j.Mark > time.Now().Unix() {
-				tc.t.Fatalf("%s: tick %d was decided %d s early", name, j.Mark, j.Mark-time.Now().Unix())
+			if j, ok := a.state.View().Job("tick"); ok && j.DecidedThrough > time.Now().Unix() {
+				tc.t.Fatalf("%s: tick %d was decided %d s early", name, j.DecidedThrough,
+					j.DecidedThrough-time.Now().Unix())
 			}
 		}
 		if onPoll != nil {
@@ -45,8 +46,8 @@ func (tc *testCluster) advanceTime(d time.Duration, onPoll func()) {
 // assertTicksAreCurrent fails the test if the leader has stopped processing ticks.
 func (tc *testCluster) assertTicksAreCurrent() {
 	tc.t.Helper()
-	if j, _ := tc.leader().state.View().Job("tick"); time.Now().Unix()-j.Mark > 2 {
-		tc.t.Errorf("the last decided tick is %d s old, want at most 2", time.Now().Unix()-j.Mark)
+	if j, _ := tc.leader().state.View().Job("tick"); time.Now().Unix()-j.DecidedThrough > 2 {
+		tc.t.Errorf("the last decided tick is %d s old, want at most 2", time.Now().Unix()-j.DecidedThrough)
 	}
 }
 

@@ -128,14 +128,14 @@ func (tc *testCluster) nodeOptions(name string) Options {
 	opts := Options{
 		Node:   node,
 		NodeID: name, ClusterID: "5a17be7e-0000-4000-8000-000000000001",
-		Seams: Hooks{FS: tc.disks[name], Memory: tc.logs[name], Dial: host.Dial, Gossip: tc.gossip,
+		Hooks: Hooks{FS: tc.disks[name], Memory: tc.logs[name], Dial: host.Dial, Gossip: tc.gossip,
 			Wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(tc.clockOffsets[name].Load())) },
 			Listen: func(kind, _ string) (net.Listener, error) {
 				return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[kind])
 			},
-			Lookup:  func(context.Context, string) ([]string, error) { return []string{"10.0.0.1"}, nil },
-			Cluster: func(c *cluster.Config) { c.TLS = nil },
-			Room:    halfFullDisk,
+			Lookup:        func(context.Context, string) ([]string, error) { return []string{"10.0.0.1"}, nil },
+			ClusterConfig: func(c *cluster.Config) { c.TLS = nil },
+			DiskSpace:     halfFullDisk,
 		},
 	}
 	for _, other := range nodeNames {
@@ -188,7 +188,7 @@ func (tc *testCluster) leader() *App {
 	tc.t.Helper()
 	for range 600 {
 		for _, a := range tc.nodes {
-			if a.node.Status().Serving {
+			if a.node.Status().Leading {
 				return a
 			}
 		}

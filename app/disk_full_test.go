@@ -16,7 +16,7 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 	const diskSize = 100 << 30
 	var free atomic.Uint64
 	free.Store(diskSize)
-	adjust := func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return free.Load(), diskSize } }
+	adjust := func(o *Options) { o.Hooks.DiskSpace = func() (uint64, uint64) { return free.Load(), diskSize } }
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		report := func(updates ...model.Update) model.ReportResponse {
 			f.t.Helper()
@@ -34,7 +34,7 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		remark := model.Update{Kind: model.UpdateRemark, Text: "said once"}
 		result := model.Update{Kind: model.UpdateResult, Seq: next + 1}
-		if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
+		if got := report(output, remark, result); !got.RetryLater || got.NextSeq != next || got.Done {
 			f.t.Errorf("disk full: response = %+v, want the output and result deferred", got)
 		}
 		if got, _ := f.leader().state.View().Target(f.activeRun); got.Text != remark.Text {
@@ -42,12 +42,12 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 		}
 		free.Store(diskSize)
 		time.Sleep(2 * time.Second)
-		if got := report(output); got.Later || got.Next != next+1 {
+		if got := report(output); got.RetryLater || got.NextSeq != next+1 {
 			f.t.Errorf("with free space: response = %+v, want the output accepted", got)
 		}
 		free.Store(1 << 20)
 		time.Sleep(2 * time.Second)
-		if got := report(model.Update{Kind: model.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
+		if got := report(model.Update{Kind: model.UpdateResult, Seq: next + 1}); got.RetryLater || !got.Done {
 			f.t.Errorf("disk full: response = %+v, want the result accepted", got)
 		}
 	})
@@ -64,7 +64,7 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 	}
 	adjust := func(o *Options) {
 		nodeFree := free[o.NodeID]
-		o.Seams.Room = func() (uint64, uint64) { return nodeFree.Load(), diskSize }
+		o.Hooks.DiskSpace = func() (uint64, uint64) { return nodeFree.Load(), diskSize }
 	}
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		f.start(f.lateNode)

@@ -48,7 +48,7 @@ func TestOutputTotalLimitsDiskUsage(t *testing.T) {
 	const segment, limit, rounds = 64 << 10, 1 << 20, 20
 	adjust := func(o *Options) {
 		o.Timings.SnapshotBytes = 256 << 10
-		o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = segment }
+		o.Hooks.FSMOptions = func(m *fsm.Options) { m.Output.SegmentBytes = segment }
 	}
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		f.setOutputTotal("1MiB")

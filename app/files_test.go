@@ -43,7 +43,7 @@ func TestReload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 ||
+		if history := v.Revisions(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 ||
 			v.Revision().Number != 2 {
 			t.Errorf("history = %+v, want revision 2 to add one job and remove one", history)
 		} else if history[1].By != "ann" {
@@ -52,7 +52,7 @@ func TestReload(t *testing.T) {
 		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
 			t.Errorf("Reload of broken files = %+v, want inactive with 2 problems", got)
 		}
-		if got := leader.status().UnmergedProblems; len(got) != 2 {
+		if got := leader.status().UnmergedDiagnostics; len(got) != 2 {
 			t.Errorf("UnmergedProblems = %+v, want 2 problems", got)
 		}
 		if err := leader.node.TransferTo(tc.t.Context(), other.membership.NodeID); err != nil {

@@ -15,7 +15,7 @@ func (allGoneGossip) Peers() []gossip.Peer {
 	var out []gossip.Peer
 	for _, name := range nodeNames {
 		out = append(out, gossip.Peer{
-			ID: name, State: gossip.Gone, About: gossip.NodeMetadata{Name: "liar", Node: "x:1", Version: "9"},
+			ID: name, State: gossip.Gone, Metadata: gossip.NodeMetadata{Name: "liar", NodeAddr: "x:1", Version: "9"},
 		})
 	}
 	return out
@@ -45,7 +45,7 @@ func TestGossipDoesNotAffectMembership(t *testing.T) {
 				t.Fatalf("%s: cluster = %+v, %v, want healthy and able to lose 1 node", name, got, err)
 			}
 			for _, m := range got.Members {
-				if m.Seen != gossip.Gone || m.State == "unreachable" || m.Version == "9" || m.Name == "liar" ||
+				if m.GossipState != gossip.Gone || m.State == "unreachable" || m.Version == "9" || m.Name == "liar" ||
 					m.Address == "x:1" {
 					t.Errorf("%s: member = %+v, want gossip to change only Seen", name, m)
 				}
@@ -66,12 +66,13 @@ func TestGossipIsShownWithoutLeader(t *testing.T) {
 		}
 		for _, m := range got.Members {
 			if !m.Self &&
-				(m.State != "unreachable" || m.Seen != gossip.Gone || m.SeenAddress != "x:1" || m.Version != "9") {
+				(m.State != "unreachable" || m.GossipState != gossip.Gone || m.GossipAddress != "x:1" ||
+					m.Version != "9") {
 				t.Errorf("member = %+v, want unreachable with the gossiped details", m)
 			}
 		}
 		for _, m := range tc.nodes["a"].status().Members { // status does not contact other nodes
-			if m.Seen != gossip.Gone {
+			if m.GossipState != gossip.Gone {
 				t.Errorf("status member = %+v, want it seen as gone", m)
 			}
 		}

@@ -39,7 +39,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.MissingSegments: a.segments.HandleMissing,
 		peer.ListStandbys:    peer.NewNodeHandler(a.localStandbys.FullUpdate),
 		peer.DispatchLaunch:  peer.NewNodeHandler(a.localStandbys.Deliver),
-		peer.Salt:            a.salt.Serve,
+		peer.Salt:            a.salt.HandleSaltRequest,
 		peer.TestChannel:     a.newEventForwarder().HandleChannelTest,
 		peer.CheckSettings:   peer.NewNodeHandler(a.checkProposedSettings),
 		peer.SaltMasters: peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) {

@@ -15,7 +15,7 @@ func TestOtherWrappersDoNotKeepTargetAlive(t *testing.T) {
 	withCustomCluster(t, func(tc *testCluster) {
 		f.testCluster = tc
 		tc.adjustOptions = func(_ string, o *Options) {
-			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
+			o.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second) // wait for the configuration to become active
@@ -26,7 +26,7 @@ func TestOtherWrappersDoNotKeepTargetAlive(t *testing.T) {
 			},
 			"starts": func(a *App, ref model.TargetRef) error {
 				_, err := a.ingest.Start(f.t.Context(), model.GrantRequest{
-					Ref: ref, Ask: 1, Sight: model.WrapperInfo{Launch: 1, Machine: "m2"},
+					Ref: ref, RequestNum: 1, Wrapper: model.WrapperInfo{Launch: 1, Machine: "m2"},
 				})
 				return err
 			},

@@ -110,13 +110,13 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Leadership: leadership,
 		Members:    a.node.Members,
 		Roster:     a.roster,
-		Self:       a.announcer.OwnRecord,
+		OwnRecord:  a.announcer.OwnRecord,
 		Scheduler:  a.scheduler,
 	}
 	// Before the scheduler starts, activate any files that were edited while all nodes were down.
-	filesCluster.Begins = true
+	filesCluster.IsTermStarting = true
 	a.files.ActivateAtStartup(ctx, filesCluster)
-	filesCluster.Begins = false
+	filesCluster.IsTermStarting = false
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.clusterStandbys.Lead(ctx) })
@@ -146,18 +146,18 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 
 func (a *App) newAlertWatcher(term uint64) *alerts.Watcher {
 	return &alerts.Watcher{
-		State:         a.state,
-		Term:          term,
-		IsRunning:     a.scheduler.IsConfirmedRunning,
-		HasHadSuspect: a.scheduler.HasHadSuspect,
-		Cluster:       a.members.Inspect,
-		Salt:          a.salt.Problem,
-		Wall:          a.wallClock,
-		Retention:     a.retentionWarnings,
-		Backlog:       a.members.Backlog,
-		Masters:       a.salt.Masters,
-		ProblemSince:  a.members.ProblemSince,
-		RefusesOutput: a.diskGuard.NearlyFull,
+		State:           a.state,
+		Term:            term,
+		IsRunning:       a.scheduler.IsConfirmedRunning,
+		HasHadSuspect:   a.scheduler.HasHadSuspect,
+		Cluster:         a.members.Inspect,
+		SaltFault:       a.salt.Fault,
+		Wall:            a.wallClock,
+		RetentionAlerts: a.retentionWarnings,
+		Backlog:         a.members.Backlog,
+		Masters:         a.salt.Masters,
+		CauseSince:      a.members.CauseSince,
+		RefusesOutput:   a.diskGuard.NearlyFull,
 	}
 }
 

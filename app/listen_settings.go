@@ -35,7 +35,7 @@ type bindAddress struct {
 
 func listenSettingsOf(s *model.Settings) listenSettings {
 	return listenSettings{
-		APIOpen: s.APIWS,
+		APIOpen: s.APIOnNetwork,
 		API:     bindAddress{s.APIBind, s.APIPort},
 		Wrapper: bindAddress{s.WrapperBind, s.WrapperPort},
 		TLS:     api.TLSFiles{Cert: s.APITLSCert, Key: s.APITLSKey},
@@ -44,7 +44,7 @@ func listenSettingsOf(s *model.Settings) listenSettings {
 
 func (l listenSettings) addresses(node *config.Node) config.ListenerAddresses {
 	return config.ListenAddresses(*node, model.Settings{
-		APIWS: l.APIOpen, APIBind: l.API.Host, APIPort: l.API.Port,
+		APIOnNetwork: l.APIOpen, APIBind: l.API.Host, APIPort: l.API.Port,
 		WrapperBind: l.Wrapper.Host, WrapperPort: l.Wrapper.Port,
 	})
 }
@@ -94,7 +94,7 @@ func (a *App) checkAddresses(addrs config.ListenerAddresses) error {
 	if err := addrs.Check(a.membership.IsStandalone()); err != nil {
 		return err
 	}
-	if a.opts.Seams.Listen != nil { // a test has replaced the network
+	if a.opts.Hooks.Listen != nil { // a test has replaced the network
 		return nil
 	}
 

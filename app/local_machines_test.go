@@ -106,7 +106,7 @@ func TestPickFromLargeFleetRespectsMaintenance(t *testing.T) {
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second) // fake time
 		leader, ctx, actor := tc.leader(), tc.t.Context(), model.Actor{Name: "ann"}
-		window := model.Window{Scope: model.ScopeMachine, Name: "db-*", Pattern: true}
+		window := model.Window{Scope: model.ScopeMachine, Name: "db-*", IsPattern: true}
 		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil {
 			tc.t.Fatal(err)
 		}

@@ -36,7 +36,7 @@ func withFleetCluster(
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
 			if m := masters[name]; m != nil {
-				o.Seams.Salt = fleetMaster{m}
+				o.Hooks.Salt = fleetMaster{m}
 			}
 			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+
 				"}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
@@ -130,7 +130,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 			}
 			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrDenied})
 			got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
-			if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") ||
+			if err != nil || len(got.MasterErrors) != 1 || !strings.HasPrefix(got.MasterErrors[0], "n-a: ") ||
 				len(got.Machines) != 1 {
 				t.Errorf("one master denies access: got %+v, %v, want n-a failed and 1 machine", got, err)
 			}

@@ -88,7 +88,7 @@ func editIdentity(t *testing.T, dataDir string, edit func(id map[string]any)) {
 func TestInitOnUnadmittedNode(t *testing.T) {
 	_, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
-	if a.membership.Standing != member.Waiting || a.node.Status().LastIndex != 0 {
+	if a.membership.State != member.Joining || a.node.Status().LastIndex != 0 {
 		t.Fatalf("membership = %+v, status %+v, want waiting with an empty log", a.membership, a.node.Status())
 	}
 	if _, err := a.membership.Init(t.Context(), false); model.CodeOf(err) != model.CodeConflict ||
@@ -107,7 +107,7 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	}
 	a.Close()
 	a = mustNew(t, node)
-	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Clustered ||
+	if membership := a.membership; membership.ClusterID != id || membership.State != member.Clustered ||
 		membership.IsFounder() || len(a.node.Members()) != 1 {
 		t.Fatalf("membership = %+v, members %+v, want the sole member of the new cluster", membership, a.node.Members())
 	}
@@ -127,7 +127,7 @@ func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	})
 	a.Close()
 	a = mustNew(t, node)
-	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {
+	if a.membership.State != member.Clustered || len(a.node.Members()) != 0 {
 		t.Fatalf("membership = %+v, members %+v, want clustered with no members yet", a.membership, a.node.Members())
 	}
 	if got, err := a.membership.Init(t.Context(), true); model.CodeOf(err) != model.CodeConflict {
@@ -177,7 +177,7 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 	unadmitted := mustNew(t, node)
 	unadmitted.Close()
 	a := mustNew(t, mustNodeConfig(t, dir, "--bind", loopbackAddr()))
-	if a.membership.Standing != member.Standalone || a.membership.NodeID != unadmitted.membership.NodeID ||
+	if a.membership.State != member.Standalone || a.membership.NodeID != unadmitted.membership.NodeID ||
 		a.membership.ClusterID == "" {
 		t.Fatalf("membership = %+v, want standalone with the same node ID and a cluster ID", a.membership)
 	}
@@ -192,7 +192,7 @@ func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
 		!strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
 		t.Fatalf("Init = %v, want a port conflict between wrappers and gossip", err)
 	}
-	if a.membership.Standing != member.Standalone {
+	if a.membership.State != member.Standalone {
 		t.Errorf("membership = %+v, want standalone", a.membership)
 	}
 }
@@ -220,7 +220,7 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- a.membership.Run(ctx) }()
 		await.True(t, "a problem that names the address",
-			func() bool { return strings.Contains(a.membership.Problem(), unreachableAddr) })
+			func() bool { return strings.Contains(a.membership.NotWorkingReason(), unreachableAddr) })
 		cancel()
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -296,7 +296,7 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr,
 		"--join", fmt.Sprint("sp.test:", firstPort()+2), "--data-dir", dir+"/second",
 		"--socket", dir+"/s2", "--name", "n2")
-	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
+	b, err := New(Options{Node: second, Hooks: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")
 		}
@@ -321,7 +321,7 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 		recordLogIndex := func(index uint64) {
 			t.Helper()
 			rec := leader.roster.Lookup(follower)
-			rec.Log = index
+			rec.MinLogIndex = index
 			_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, model.Actor{},
 				&fsm.SetNode{Node: rec})
 			if err != nil {

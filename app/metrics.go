@@ -64,7 +64,7 @@ func (own backlogCollector) Collect(out chan<- prometheus.Metric) {
 // stateMetricsCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.
 type stateMetricsCollector struct {
 	state      *fsm.Store
-	problems   func() []model.Problem // returns the problems in this node's configuration files
+	problems   func() []model.Diagnostic // returns the problems in this node's configuration files
 	claimStats *health.ClaimStats
 	wallClock  func() time.Time
 }
@@ -100,7 +100,7 @@ func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
 // collectDeliveryMetrics reports how well events are being delivered to notification channels and search servers.
 func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metric) {
 	// Each channel and each search server gets its events through a reader of the change feed.
-	readers := c.state.View().Readers()
+	readers := c.state.View().FeedReaders()
 	for channel, working := range channelHealthGauges(readers) {
 		out <- metric.Gauge(channelWorkingDesc, working, channel)
 	}
@@ -124,7 +124,7 @@ func channelHealthGauges(readers []model.FeedReader) map[string]float64 {
 		}
 		channel := model.ChannelOfReader(reader.Name)
 		// A channel can have two readers, one for alerts and one for job output. It works only if both do.
-		if reader.Problem != "" {
+		if reader.StallReason != "" {
 			gauges[channel] = 0
 		} else if _, found := gauges[channel]; !found {
 			gauges[channel] = 1

@@ -18,11 +18,13 @@ import (
 func TestStateMetricsCollector(t *testing.T) {
 	start := time.Now().Truncate(time.Second)
 	node := newStandaloneApp(t)
-	problems := func() []model.Problem {
-		return []model.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
+	problems := func() []model.Diagnostic {
+		return []model.Diagnostic{{Level: config.LevelError}, {Level: config.LevelWarning}}
 	}
 	node.Activate(apptest.NewJob("backup"), apptest.NewJob("idle"))
-	run := node.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
+	run := node.MustApply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "backup", IdempotencyKey: "k",
+	}}).(fsm.RunStarted)
 	node.MustApply(&fsm.EndRun{Run: run.Run, State: model.RunNoTargets})
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(stateMetricsCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
@@ -63,17 +65,21 @@ func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
 	for job, code := range map[string]int{"bad": 1, "good": 0} {
-		run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run
-		store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m"}})
+		run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{
+			Job: job, IdempotencyKey: job,
+		}}).(fsm.RunStarted).Run
+		store.MustApply(&fsm.SetTargets{Run: run, ListID: "1", Last: true, Machines: []string{"m"}})
 		launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 		ref, nonce := model.TargetRef{Run: run}, model.Nonce{1}
 		wrapper := model.WrapperInfo{Launch: launch.ID, Machine: "m"}
-		store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
+		store.MustApply(&fsm.StartTarget{Request: model.GrantRequest{
+			Ref: ref, Nonce: nonce, RequestNum: 1, Wrapper: wrapper,
+		}})
 		result := []model.Update{{Kind: model.UpdateResult, Seq: 1, Code: code}}
 		store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 	}
 	registry := prometheus.NewRegistry()
-	noProblems := func() []model.Problem { return nil }
+	noProblems := func() []model.Diagnostic { return nil }
 	registry.MustRegister(stateMetricsCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
 	got := gatherMetrics(t, registry)
 	if at := time.Unix(int64(got[success+"good"]), 0); at.Before(start) || at.After(time.Now()) {
@@ -116,8 +122,8 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 func TestChannelWorksOnlyIfBothReadersWork(t *testing.T) {
 	got := channelHealthGauges([]model.FeedReader{
 		{Name: model.ReaderHeartbeat},
-		{Name: model.ReaderOfChannel("a"), Problem: "down"}, {Name: model.OutputReaderOfChannel("a")},
-		{Name: model.ReaderOfChannel("b")}, {Name: model.OutputReaderOfChannel("b"), Problem: "down"},
+		{Name: model.ReaderOfChannel("a"), StallReason: "down"}, {Name: model.OutputReaderOfChannel("a")},
+		{Name: model.ReaderOfChannel("b")}, {Name: model.OutputReaderOfChannel("b"), StallReason: "down"},
 		{Name: model.ReaderOfChannel("c")}, {Name: model.OutputReaderOfChannel("c")},
 	})
 	if want := map[string]float64{"a": 0, "b": 0, "c": 1}; !maps.Equal(got, want) {
@@ -126,7 +132,7 @@ func TestChannelWorksOnlyIfBothReadersWork(t *testing.T) {
 }
 
 func TestDiskMetrics(t *testing.T) {
-	adjust := func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } }
+	adjust := func(o *Options) { o.Hooks.DiskSpace = func() (uint64, uint64) { return 30 << 30, 100 << 30 } }
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		got := gatherMetrics(f.t, f.leader().registry)
 		free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]

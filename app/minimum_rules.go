@@ -50,7 +50,7 @@ func (a *App) findOutdatedMember(ctx context.Context) string {
 	})
 	for id, report := range a.healthReports.QueryAll(ctx, recordedAsOld) {
 		// All builds without a version report the same one.
-		if report.OK && report.Version == a.roster.Lookup(id).Version && report.Version != buildinfo.Version() {
+		if report.Responded && report.Version == a.roster.Lookup(id).Version && report.Version != buildinfo.Version() {
 			return id
 		}
 	}

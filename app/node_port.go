@@ -14,7 +14,7 @@ import (
 // openNodePort opens the port on which other nodes connect to this one, and fills in the network fields of cfg. If no
 // other node needs to connect, cfg gets a listener that never accepts a connection.
 func (a *App) openNodePort(cfg *cluster.Config) error {
-	cfg.Dial = a.opts.Seams.Dial
+	cfg.Dial = a.opts.Hooks.Dial
 	if cfg.Dial == nil {
 		cfg.Dial = a.dnsCache.Dial
 	}
@@ -32,17 +32,17 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 		}
 	}
 	mustListen := true
-	switch a.membership.Standing {
+	switch a.membership.State {
 	case member.Removed: // a node that was removed from its cluster must not contact it
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
-	case member.Waiting, member.Clustered: // asking to join a cluster, or already in one
+	case member.Joining, member.Clustered: // asking to join a cluster, or already in one
 		advertise, err := a.membership.AdvertiseAddr()
 		if err != nil {
 			return err
 		}
 		listenAddr = a.listenAddrs.Node
 		cfg.Advertise = advertise
-		cfg.Wait = !a.membership.IsFounder() // wait to be admitted, instead of starting a cluster
+		cfg.WaitForAdmission = !a.membership.IsFounder() // wait to be admitted, instead of starting a cluster
 	case member.Undecided:
 		// This node was standalone, and is now configured to join others. It listens if it can, so that they can learn
 		// that it is idle.

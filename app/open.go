@@ -71,7 +71,8 @@ func (a *App) open() error {
 func (a *App) openDataDir() error {
 	nodeCfg := &a.opts.Node
 	err := makePathsAbsolute(
-		&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir,
+		&nodeCfg.DataDir, &nodeCfg.SimulatedStateDir, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir,
+		&nodeCfg.ConfigDir,
 	)
 	if err != nil {
 		return err
@@ -81,7 +82,7 @@ func (a *App) openDataDir() error {
 	}
 
 	// Free disk space first, in case the node last exited because its disk was full.
-	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, a.opts.Seams.Room, a.log)
+	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, a.opts.Hooks.DiskSpace, a.log)
 	if err := errors.Join(backup.RemoveTempFiles(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
 		return fmt.Errorf("tidy data directory: %w", err)
 	}
@@ -103,7 +104,7 @@ func (a *App) openDataDir() error {
 	if a.keyring, err = a.membership.LoadKeys(); err != nil {
 		return err
 	}
-	if a.keyring.Exposed {
+	if a.keyring.FileWasExposed {
 		a.log.Warn(
 			"the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
 	}
@@ -112,7 +113,7 @@ func (a *App) openDataDir() error {
 
 // lookupHost resolves a host name without the node's DNS cache.
 func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
-	if lookup := a.opts.Seams.Lookup; lookup != nil {
+	if lookup := a.opts.Hooks.Lookup; lookup != nil {
 		return lookup(ctx, host)
 	}
 	return net.DefaultResolver.LookupHost(ctx, host)
@@ -127,14 +128,15 @@ func (a *App) checkSegmentDirs() error {
 		return len(found) == 0
 	}
 	// Without a snapshot, the log writes the files again.
-	if isEmpty("raft/snapshots/*") || a.membership.Recovering() || a.opts.Seams.FS != nil {
+	if isEmpty("raft/snapshots/*") || a.membership.Recovering() || a.opts.Hooks.FS != nil {
 		return nil
 	}
 	for _, dir := range []string{"segments/output", "segments/feed"} {
 		if !isEmpty(dir + "/*.seg") {
 			continue
 		}
-		if stored, _ := cluster.InspectDataDir(filepath.Join(dataDir, "raft"), a.membership.NodeID); stored.Alone {
+		if stored, _ := cluster.InspectDataDir(filepath.Join(dataDir, "raft"),
+			a.membership.NodeID); stored.IsOnlyMember {
 			return model.Errorf(model.CodeNotFound,
 				"%s is missing, empty or unreadable, and no other node has a copy", filepath.Join(dataDir, dir)).
 				WithHint("mount it or put it back; to give up its content instead, run: saltpeter recover")
@@ -146,7 +148,7 @@ func (a *App) checkSegmentDirs() error {
 // createStateMachine creates the replicated state, which stays empty until Raft fills it.
 func (a *App) createStateMachine() {
 	nodeCfg := &a.opts.Node
-	hooks := &a.opts.Seams
+	hooks := &a.opts.Hooks
 	a.changes = commit.NewStateChangeNotifier()
 	a.changedRuns = index.NewChangeTracker()
 
@@ -157,21 +159,21 @@ func (a *App) createStateMachine() {
 	}
 	logOpts := outlog.Options{
 		Origin:          a.membership.NodeID,
-		PeersHaveCopies: a.membership.Standing == member.Clustered || len(a.opts.Peers) > 1,
+		PeersHaveCopies: a.membership.State == member.Clustered || len(a.opts.Peers) > 1,
 	}
 	fsmOpts := fsm.Options{
-		FS:      segmentFS,
-		Dir:     filepath.Join(nodeCfg.DataDir, "segments"),
-		Changed: a.recordStateChange,
-		Output:  logOpts,
-		Feed:    logOpts,
+		FS:       segmentFS,
+		Dir:      filepath.Join(nodeCfg.DataDir, "segments"),
+		OnChange: a.recordStateChange,
+		Output:   logOpts,
+		Feed:     logOpts,
 	}
 	if hooks.FS == nil {
-		fsmOpts.Shelf = a.openHistoryFile()
+		fsmOpts.SpillFile = a.openHistoryFile()
 	}
-	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
-	if hooks.Machine != nil { // adjusts the options of the state machine
-		hooks.Machine(&fsmOpts)
+	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.SpillFile))
+	if hooks.FSMOptions != nil { // adjusts the options of the state machine
+		hooks.FSMOptions(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
 	a.files.Definition = func(d model.Digest) (*model.Job, bool) { return a.state.View().Definition(d) }
@@ -199,12 +201,12 @@ func (a *App) openHistoryFile() *spill.File {
 // openCluster opens the node's Raft storage, its port for other nodes, and gossip.
 func (a *App) openCluster() (err error) {
 	nodeCfg := &a.opts.Node
-	hooks := &a.opts.Seams
-	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier) // multiplies Raft's timeouts
+	hooks := &a.opts.Hooks
+	a.opts.Timings.Multiplier = cmp.Or(a.opts.Timings.Multiplier, nodeCfg.RaftMultiplier) // multiplies Raft's timeouts
 	a.diskGuard.LimitRaftLog(&a.opts.Timings)
 	var raftFSM cluster.StateMachine = a.state
-	if hooks.FSM != nil {
-		raftFSM = hooks.FSM(a.state)
+	if hooks.WrapFSM != nil {
+		raftFSM = hooks.WrapFSM(a.state)
 	}
 
 	cfg := cluster.Config{
@@ -222,34 +224,34 @@ func (a *App) openCluster() (err error) {
 		PeerHandler: a.handlers.ServeNode,
 		SnapshotDue: a.compactor.SnapshotDue,
 		// Elsewhere returns addresses of members besides those in the Raft configuration.
-		Elsewhere: func() []string {
+		AlternateAddresses: func() []string {
 			return a.membership.AlternateAddresses(a.gossip)
 		},
 		// Met is called if a node of another cluster with the same key asks to join.
-		Met: a.membership.RecordDuplicateCluster,
+		OnDuplicateCluster: a.membership.RecordDuplicateCluster,
 		// An idle node runs alone while it waits to join other nodes.
-		Idle: a.membership.Standing == member.Undecided,
-		Vet: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
+		RefusesJoins: a.membership.State == member.Undecided,
+		ValidateJoin: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
 			return a.admitter.ValidateJoin(ctx, req)
 		},
-		// LogOf returns the highest log index that a member is known to have stored.
-		LogOf: func(id string) uint64 {
-			return max(a.roster.Lookup(id).Log, a.healthReports.LastApplied(id))
+		// KnownLastIndex returns the highest log index that a member is known to have stored.
+		KnownLastIndex: func(id string) uint64 {
+			return max(a.roster.Lookup(id).MinLogIndex, a.healthReports.LastApplied(id))
 		},
-		NameOf:     a.roster.NameOf,
-		Program:    commit.EncodeVersionInfo(),
-		Logger:     a.log,
-		Registerer: a.registry,
+		NameOf:      a.roster.NameOf,
+		VersionInfo: commit.EncodeVersionInfo(),
+		Logger:      a.log,
+		Registerer:  a.registry,
 	}
 	if err := a.openNodePort(&cfg); err != nil {
 		return err
 	}
-	cfg.Wait = cfg.Wait || a.membership.HadLog()
-	if hooks.Cluster != nil {
-		hooks.Cluster(&cfg)
+	cfg.WaitForAdmission = cfg.WaitForAdmission || a.membership.HadLog()
+	if hooks.ClusterConfig != nil {
+		hooks.ClusterConfig(&cfg)
 	}
 	if a.node, err = cluster.Open(cfg); err != nil {
-		return a.membership.AddRemedy(err)
+		return a.membership.AddDamageHint(err)
 	}
 	if err := a.membership.Attach(a.node); err != nil {
 		return err
@@ -278,15 +280,15 @@ func (a *App) createPeerComponents() error {
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.jobLogs = a.newJobLogSink()
 
-	// Connections to wrappers and Salt masters.
+	// Connections to wrappers and HasLocalMaster masters.
 	a.launchKeys = &ingest.LaunchKeys{
-		Keyring: a.keyring,
-		Path:    member.KeyPath(nodeCfg),
-		Cluster: a.membership.ClusterID,
-		State:   a.state,
-		Barrier: ingest.SharedBarrier(a.waitForBarrier),
-		Wall:    a.wallClock,
-		Log:     a.log,
+		Keyring:   a.keyring,
+		Path:      member.KeyPath(nodeCfg),
+		ClusterID: a.membership.ClusterID,
+		State:     a.state,
+		Barrier:   ingest.SharedBarrier(a.waitForBarrier),
+		Wall:      a.wallClock,
+		Log:       a.log,
 	}
 	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
 	localMaster, err := a.findLocalSaltMaster()
@@ -300,39 +302,40 @@ func (a *App) createPeerComponents() error {
 		// themselves.
 		Peers: peer.NewClient(a.node, a.membership.CheckWorking),
 		Log:   a.log,
-		Facts: func() member.NodeInfo {
+		NodeInfo: func() member.NodeInfo {
 			return member.NodeInfo{
-				Gateway: a.gateways.Own,
-				Files:   a.files.Digest(),
-				Over:    a.files.BaseDigest(), // of the configuration that was active when the files last changed
-				Salt:    localMaster != nil,   // a Salt master runs on this host
+				GatewayURL:  a.gateways.OwnURL,
+				FilesDigest: a.files.Digest(),
+				// This is the configuration that was active when the files last changed.
+				BaseDigest:     a.files.BaseDigest(),
+				HasLocalMaster: localMaster != nil, // a HasLocalMaster master runs on this host
 			}
 		},
 	}
 
 	a.salt = launchers.New(launchers.Options{
-		Node:      nodeCfg,
-		ClusterID: a.membership.ClusterID,
-		Own:       localMaster,
-		State:     a.state,
-		Changed:   a.changes.Next,
-		Cluster:   a.node,
-		Peers:     a.peers,
-		Term:      a.leaderTerm.Load,
-		URLs:      a.gateways.URLsForJob,
-		Secrets:   a.launchKeys.Secrets,
-		PlayedKey: a.launchKeys.LocalMachineKey, // for machines that are simulated on this host
-		Wall:      a.wallClock,
-		Log:       a.log,
-		Metrics:   a.registry,
+		Node:            nodeCfg,
+		ClusterID:       a.membership.ClusterID,
+		LocalMaster:     localMaster,
+		State:           a.state,
+		Changed:         a.changes.Next,
+		Cluster:         a.node,
+		Peers:           a.peers,
+		Term:            a.leaderTerm.Load,
+		GatewayURLs:     a.gateways.URLsForJob,
+		Secrets:         a.launchKeys.Secrets,
+		LocalMachineKey: a.launchKeys.LocalMachineKey, // for machines that are simulated on this host
+		Wall:            a.wallClock,
+		Log:             a.log,
+		Metrics:         a.registry,
 	})
 
 	// Standby wrappers are idle processes that wait on machines for a command. Tell reports them to the leader.
 	a.localStandbys = standby.NewLocalRegistry(standby.LocalRegistryOptions{
-		Node:   a.membership.NodeID,
-		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
-		Log:    a.log.With("component", "waiting"),
-		Tell: func(ctx context.Context, update standby.StandbyListUpdate) (standby.UpdateResponse, error) {
+		NodeID:  a.membership.NodeID,
+		Enabled: func() bool { return a.state.View().Settings().AllowsStandby() },
+		Log:     a.log.With("component", "waiting"),
+		SendUpdate: func(ctx context.Context, update standby.StandbyListUpdate) (standby.UpdateResponse, error) {
 			return peer.AskLeader[standby.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
 		},
 	})
@@ -341,17 +344,17 @@ func (a *App) createPeerComponents() error {
 
 // createLeaderComponents creates the components that are active while this node is the leader.
 func (a *App) createLeaderComponents() {
-	hooks := &a.opts.Seams
+	hooks := &a.opts.Hooks
 	var proposer Proposer = a.node
-	if hooks.Proposer != nil {
-		proposer = hooks.Proposer(a.node)
+	if hooks.WrapProposer != nil {
+		proposer = hooks.WrapProposer(a.node)
 	}
 	a.committer = &commit.Committer{
-		Roster:   a.roster,
-		Members:  a.node,
-		Proposer: proposer,
-		Wall:     a.wallClock,
-		Claimed:  a.claimStats.Record,
+		Roster:    a.roster,
+		Members:   a.node,
+		Proposer:  proposer,
+		Wall:      a.wallClock,
+		OnClaimed: a.claimStats.Record,
 	}
 
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
@@ -359,51 +362,51 @@ func (a *App) createLeaderComponents() {
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks, Cluster: a.statusOnLeader})
 
 	a.clusterStandbys = &standby.LeaderRegistry{
-		Ask: a.fetchStandbyWrappers,
-		Log: a.log.With("component", "waiting"),
-		// HandAt delivers a launch to the standby wrappers that are connected to the given node.
-		HandAt: func(ctx context.Context, node string, dispatch standby.Dispatch) ([]uint32, error) {
+		RequestLists: a.fetchStandbyWrappers,
+		Log:          a.log.With("component", "waiting"),
+		// DeliverToNode delivers a launch to the standby wrappers that are connected to the given node.
+		DeliverToNode: func(ctx context.Context, node string, dispatch standby.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
-		Came:             func(machines []string) { a.scheduler.StandbysConnected(machines) },
-		Started:          func(machine string) { a.scheduler.StandbyStarted(machine) },
-		HandshakesQueued: func() { a.scheduler.HandshakesQueued() },
-		// While Salt can't start new wrappers, standby wrappers should keep running.
-		Stay: func() bool { return a.salt.Problem() != "" },
+		OnConnected:        func(machines []string) { a.scheduler.StandbysConnected(machines) },
+		OnNewWrapper:       func(machine string) { a.scheduler.StandbyStarted(machine) },
+		OnHandshakesQueued: func() { a.scheduler.HandshakesQueued() },
+		// While HasLocalMaster can't start new wrappers, standby wrappers should keep running.
+		KeepIdle: func() bool { return a.salt.Fault() != "" },
 	}
 
 	var waiters scheduler.StandbyWrappers = a.clusterStandbys
-	if hooks.Waiters != nil {
-		waiters = hooks.Waiters(waiters)
+	if hooks.WrapStandbys != nil {
+		waiters = hooks.WrapStandbys(waiters)
 	}
 	a.scheduler = scheduler.New(scheduler.Options{
 		State:          func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
 		Launcher:       a.launcherFor,
-		Waiters:        waiters,
+		Standbys:       waiters,
 		ClusterBacklog: func() backlog.ByJob { return a.members.Backlog() },
 		Clocks:         a.clocks,
-		Wall:           a.wallClock,
+		WallClock:      a.wallClock,
 		Logger:         a.log,
 	})
 
 	a.ingest = ingest.NewLeader(ingest.Options{
-		State:     a.state,
-		Committer: a.committer,
-		Barrier:   a.waitForBarrier,
-		Scheduler: a.scheduler,
-		Admit:     a.scheduler.Admit,
-		Launched:  a.notifyWrapperConnected,
-		DiskShort: a.diskGuard.NearlyFull,
+		State:            a.state,
+		Committer:        a.committer,
+		Barrier:          a.waitForBarrier,
+		Scheduler:        a.scheduler,
+		Admit:            a.scheduler.AdmitGrantRequest,
+		OnWrapperContact: a.notifyWrapperConnected,
+		RefusesOutput:    a.diskGuard.NearlyFull,
 	})
 
 	a.admitter = &member.Admitter{
-		Membership: a.membership,
-		Committer:  a.committer,
-		Roster:     a.roster,
-		Node:       a.node,
-		KeepCopies: a.segments.CheckRemoval, // fails if a leaving member has the only copy of some output
-		Wall:       a.wallClock,
-		Log:        a.log,
+		Membership:   a.membership,
+		Committer:    a.committer,
+		Roster:       a.roster,
+		Node:         a.node,
+		CheckRemoval: a.segments.CheckRemoval, // fails if a leaving member has the only copy of some output
+		Wall:         a.wallClock,
+		Log:          a.log,
 	}
 }
 
@@ -412,51 +415,51 @@ func (a *App) createAPIComponents() {
 	a.apiBackend = apiBackend{a}
 	a.registry.MustRegister(backlogCollector(a.ownBacklog))
 	a.members = &member.ClusterAdmin{
-		Membership:  a.membership,
-		Roster:      a.roster,
-		Peers:       a.peers,
-		Reports:     a.healthReports,
-		Gossip:      a.gossip,
-		Masters:     a.salt.Masters,
-		SaltProblem: a.salt.Problem,
-		OwnBacklog:  a.ownBacklog,
-		Wall:        a.wallClock,
-		Log:         a.log,
-		Retention:   a.retentionWarnings,
+		Membership:      a.membership,
+		Roster:          a.roster,
+		Peers:           a.peers,
+		Reports:         a.healthReports,
+		Gossip:          a.gossip,
+		Masters:         a.salt.Masters,
+		SaltFault:       a.salt.Fault,
+		OwnBacklog:      a.ownBacklog,
+		Wall:            a.wallClock,
+		Log:             a.log,
+		RetentionAlerts: a.retentionWarnings,
 	}
 
 	a.doctor = &doctor.Doctor{
-		ClusterID: a.membership.ClusterID,
-		State:     a.state,
-		Salt:      a.salt,
-		Peers:     a.peers,
-		URLs:      a.gateways.URLsForJob,
-		Secrets:   a.launchKeys.Secrets,
-		Waits:     a.clusterStandbys.Waits, // reports whether a machine has a standby wrapper
-		Lookup:    a.lookupHost,
-		Wall:      a.wallClock,
-		Log:       a.log,
-		Leader:    func() (id string, self bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
-		Nodes:     a.inspectAfterCheckpoint,
+		ClusterID:   a.membership.ClusterID,
+		State:       a.state,
+		Salt:        a.salt,
+		Peers:       a.peers,
+		GatewayURLs: a.gateways.URLsForJob,
+		Secrets:     a.launchKeys.Secrets,
+		HasStandby:  a.clusterStandbys.HasStandby, // reports whether a machine has a standby wrapper
+		Lookup:      a.lookupHost,
+		Wall:        a.wallClock,
+		Log:         a.log,
+		Leader:      func() (id string, self bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
+		Nodes:       a.inspectAfterCheckpoint,
 
-		RecordReach: a.newReachRecorder().Record,
-		Hosts: func(ctx context.Context) map[string]health.HostReport {
+		RecordDialResults: a.newReachRecorder().Record,
+		HostReports: func(ctx context.Context) map[string]health.HostReport {
 			return a.healthReports.QueryHostReports(ctx, a.node.Members())
 		},
 	}
 
 	a.backups = &backup.Backups{
-		Dir:     a.opts.Node.DataDir,
-		Serves:  a.membership.IsServing(),
-		State:   a.state,
-		Roster:  a.roster,
-		Peers:   a.peers,
-		Node:    a.node,
-		Applied: a.healthReports.QueryAppliedIndexes,
-		Room:    a.healthReports.AvailableSpace, // free disk space of each member
-		OwnRoom: a.diskGuard.Available,
-		Wall:    a.wallClock,
-		Log:     a.log,
+		TempDir:           a.opts.Node.DataDir,
+		IsServing:         a.membership.IsServing(),
+		State:             a.state,
+		Roster:            a.roster,
+		Peers:             a.peers,
+		Node:              a.node,
+		AppliedIndexes:    a.healthReports.QueryAppliedIndexes,
+		AvailableSpace:    a.healthReports.AvailableSpace, // free disk space of each member
+		OwnAvailableSpace: a.diskGuard.Available,
+		Wall:              a.wallClock,
+		Log:               a.log,
 	}
 	a.backups.FileSettings = func() model.Settings {
 		if valid := a.files.LatestValid(); valid != nil {

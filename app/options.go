@@ -38,8 +38,8 @@ type Options struct {
 	// Reload makes the node read its configuration files immediately each time a value arrives. It may be nil.
 	Reload <-chan struct{}
 
-	// Seams holds the test hooks.
-	Seams Hooks
+	// Hooks holds the test hooks.
+	Hooks Hooks
 
 	socketCache *listenSocketCache // keeps the API's sockets open across restarts; set by Serve
 }
@@ -52,8 +52,8 @@ type Hooks struct {
 	FS outlog.FS
 	// Memory stores the Raft log in memory instead of on disk.
 	Memory *cluster.MemoryStorage
-	// Room returns the free and total bytes of the data directory's disk.
-	Room func() (free, total uint64)
+	// DiskSpace returns the free and total bytes of the data directory's disk.
+	DiskSpace func() (free, total uint64)
 	// Listen opens a port of the given kind, which is "node", "api" or "wrapper". If it returns a nil listener, that
 	// port is not served.
 	Listen func(kind, addr string) (net.Listener, error)
@@ -69,13 +69,15 @@ type Hooks struct {
 	Salt launchers.Master
 
 	// Each of the remaining hooks can change a component's options, or wrap the component.
-	Machine  func(*fsm.Options)                                        // changes the state machine's options
-	FSM      func(*fsm.Store) cluster.StateMachine                     // wraps the state machine as Raft sees it
-	Cluster  func(*cluster.Config)                                     // changes the Raft node's configuration
-	Gateway  func(*wsgateway.Config)                                   // changes the gateway's configuration
-	Proposer func(Proposer) Proposer                                   // wraps the leader's proposals to the Raft log
-	Launcher func(scheduler.Launcher) scheduler.Launcher               // wraps the component that starts wrappers
-	Waiters  func(scheduler.StandbyWrappers) scheduler.StandbyWrappers // wraps the leader's list of standby wrappers
+	FSMOptions    func(*fsm.Options)                    // changes the state machine's options
+	WrapFSM       func(*fsm.Store) cluster.StateMachine // wraps the state machine as Raft sees it
+	ClusterConfig func(*cluster.Config)                 // changes the Raft node's configuration
+	GatewayConfig func(*wsgateway.Config)               // changes the gateway's configuration
+	// WrapProposer wraps the leader's proposals to the Raft log.
+	WrapProposer func(Proposer) Proposer
+	WrapLauncher func(scheduler.Launcher) scheduler.Launcher // wraps the component that starts wrappers
+	// WrapStandbys wraps the leader's list of standby wrappers.
+	WrapStandbys func(scheduler.StandbyWrappers) scheduler.StandbyWrappers
 }
 
 // Proposer proposes commands to the Raft log on behalf of the leader.

@@ -38,7 +38,7 @@ func (a *App) openPorts() (err error) {
 		}
 		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == model.LauncherLocal
 		// Record the URL at which wrappers reach this node.
-		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
+		a.gateways.OwnURL = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
 	}
 	a.saveListenSettings()
 	return a.openGateway()
@@ -47,8 +47,8 @@ func (a *App) openPorts() (err error) {
 // listenTCP opens a TCP port. kind names its purpose: "node", "api" or "wrapper". The listener is nil if a test has
 // disabled that port.
 func (a *App) listenTCP(kind, addr string) (net.Listener, error) {
-	if a.opts.Seams.Listen != nil {
-		return a.opts.Seams.Listen(kind, addr)
+	if a.opts.Hooks.Listen != nil {
+		return a.opts.Hooks.Listen(kind, addr)
 	}
 	return net.Listen("tcp", addr)
 }
@@ -68,7 +68,7 @@ func (a *App) openAPI() error {
 	}
 
 	groupID := lookupGroupID(context.Background(), socketGroup)
-	if a.opts.Seams.Listen == nil { // tests that replace the network get no unix socket
+	if a.opts.Hooks.Listen == nil { // tests that replace the network get no unix socket
 		openSocket := func() (net.Listener, error) { return listenUnixSocket(a.listenAddrs.Socket, groupID) }
 		socket, err := a.opts.socketCache.listen(a.listenAddrs.Socket, markInUse, openSocket)
 		if err != nil {
@@ -85,21 +85,21 @@ func (a *App) openAPI() error {
 func (a *App) createAPIServer(socketGroupID int) error {
 	var err error
 	a.api, err = server.New(server.Config{
-		Node:        a.apiBackend,
-		Cluster:     a.members,
-		Machines:    machineAPIBackend{a.salt, a.doctor},
-		Backups:     a.backups,
-		Log:         a.log.With("component", "api"),
-		Socket:      a.listenAddrs.Socket,
-		Group:       socketGroupID,
-		Now:         a.wallClock,
-		Touched:     a.changedRuns,
-		DigestKey:   a.keyring.DigestKey(),
-		ShowProblem: func(p model.Problem) string { return config.Format([]model.Problem{p}) },
-		Metrics:     promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
-		Pages:       ui.Pages(a.log.With("component", "ui")),
-		ProblemPage: ui.ProblemPage(a.log.With("component", "ui")),
-		Authorities: a.keyring.APIAuthorities,
+		Node:             a.apiBackend,
+		Cluster:          a.members,
+		Machines:         machineAPIBackend{a.salt, a.doctor},
+		Backups:          a.backups,
+		Log:              a.log.With("component", "api"),
+		Socket:           a.listenAddrs.Socket,
+		AdminGID:         socketGroupID,
+		Now:              a.wallClock,
+		ChangeTracker:    a.changedRuns,
+		DigestKey:        a.keyring.DigestKey(),
+		FormatDiagnostic: func(p model.Diagnostic) string { return config.FormatDiagnostics([]model.Diagnostic{p}) },
+		Metrics:          promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
+		Pages:            ui.Pages(a.log.With("component", "ui")),
+		ErrorPage:        ui.ErrorPage(a.log.With("component", "ui")),
+		CAPEM:            a.keyring.APIAuthorities,
 		IssueCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return a.issueAPICertificate(hello, a.settings.current.Load())
 		},
@@ -154,7 +154,7 @@ func apiTLSFiles(settings *model.Settings) *api.TLSFiles {
 func (a *App) newReachRecorder() *reach.Recorder {
 	return &reach.Recorder{
 		State:         a.state,
-		URLs:          a.gateways.All,
+		URLs:          a.gateways.URLs,
 		HasStableLink: a.node.HasStableLink,
 		Propose: func(ctx context.Context, cmd fsm.Command) {
 			if _, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, model.Actor{}, cmd); err != nil {
@@ -171,23 +171,23 @@ func (a *App) openGateway() error {
 		return fmt.Errorf("make wrapper certificates: %w", err)
 	}
 	cfg := wsgateway.Config{
-		Cluster:    a.membership.ClusterID,
-		Node:       a.opts.Node.Name,
-		TLS:        tlsConfig,
-		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills},
-		Contact:    a.leaderContactForWrappers,
-		Tokens:     a.launchKeys,
-		Identity:   a.newIdentityVerifier(),
-		KeyMark:    a.salt.Client.KeyFingerprint,
-		Waiters:    a.localStandbys,
-		Log:        a.log,
-		Registerer: a.registry,
-		Reach:      a.newReachRecorder(),
+		Cluster:        a.membership.ClusterID,
+		Node:           a.opts.Node.Name,
+		TLS:            tlsConfig,
+		Leader:         ingest.LeaderClient{Peers: a.peers, OnHeartbeats: a.resendPendingKills},
+		LeaderContact:  a.leaderContactForWrappers,
+		Tokens:         a.launchKeys,
+		Identity:       a.newIdentityVerifier(),
+		KeyFingerprint: a.salt.Client.KeyFingerprint,
+		Standbys:       a.localStandbys,
+		Log:            a.log,
+		Registerer:     a.registry,
+		Reachability:   a.newReachRecorder(),
 
-		HandshakesQueued: a.localStandbys.HandshakesQueued,
+		OnHandshakesQueued: a.localStandbys.ReportQueuedHandshake,
 	}
-	if a.opts.Seams.Gateway != nil {
-		a.opts.Seams.Gateway(&cfg)
+	if a.opts.Hooks.GatewayConfig != nil {
+		a.opts.Hooks.GatewayConfig(&cfg)
 	}
 	a.gateway = wsgateway.New(cfg)
 	return nil
@@ -195,16 +195,16 @@ func (a *App) openGateway() error {
 
 // newIdentityVerifier returns the verifier that the gateway uses to check the identity of machines.
 func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
-	if a.opts.Seams.Identity != nil {
-		return a.opts.Seams.Identity
+	if a.opts.Hooks.Identity != nil {
+		return a.opts.Hooks.Identity
 	}
 
 	// A machine that this host simulates proves its identity with a local key. That key either comes from the
 	// keyring (Derived), or from a file that an older version wrote (Made). Real machines use their Salt keys.
 	keysDir := local.KeysDir(launchers.LocalStateDir(&a.opts.Node), a.membership.ClusterID)
 	localKeys := wsgateway.LocalMachineKeys{
-		Made: wsgateway.NewFileKeyVerifier(keysDir),
-		Derived: func(machine string) []ed25519.PublicKey {
+		LegacyKeyFiles: wsgateway.NewFileKeyVerifier(keysDir),
+		DeriveKeys: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		},
 	}

@@ -48,7 +48,7 @@ func TestListenSocketKeepsRegularFile(t *testing.T) {
 func TestStandaloneNodeOpensNoNodePort(t *testing.T) {
 	_, node := setUpNode(t)
 	var opened []string
-	a, err := New(Options{Node: node, Seams: Hooks{Listen: func(kind, addr string) (net.Listener, error) {
+	a, err := New(Options{Node: node, Hooks: Hooks{Listen: func(kind, addr string) (net.Listener, error) {
 		opened = append(opened, kind)
 		return net.Listen("tcp", addr)
 	}}})
@@ -74,12 +74,12 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 			t.Fatalf("configured wrapper port = %d, want 7777", got)
 		}
 		urls := leader.gateways.URLsForJob(&model.Job{ServerHost: "lb"})
-		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
+		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.OwnURL}) {
 			t.Errorf("gateway URLs = %q, want the old port until a restart", urls)
 		}
 		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); " +
 			"its settings say 127.0.0.1:8888 and 0.0.0.0:7777"
-		if got := leader.apiBackend.Status(tc.t.Context()).Problems; len(got) != 1 || got[0].Message != want {
+		if got := leader.apiBackend.Status(tc.t.Context()).Diagnostics; len(got) != 1 || got[0].Message != want {
 			t.Errorf("problems %v, want %q", got, want)
 		}
 	})

@@ -80,11 +80,11 @@ func TestPushConfig(t *testing.T) {
 			got, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 2, dryRun)
 			if err != nil || got.InForce == dryRun || got.Changes == nil ||
 				!slices.Equal(got.Changes.Removed, []string{"k"}) ||
-				!slices.Equal(got.Others, []string{"n-" + leader}) {
+				!slices.Equal(got.DifferingNodes, []string{"n-" + leader}) {
 				t.Errorf("UseFiles = %+v, %v, want k removed, active unless a dry run", got, err)
 			}
 		}
-		history := tc.leader().state.View().History()
+		history := tc.leader().state.View().Revisions()
 		if last := history[len(history)-1]; last.Number != 3 || last.Pushed || last.By != "ann" ||
 			!slices.Equal(activeJobs(tc.leader()), []string{"j"}) {
 			t.Errorf("last revision = %+v with jobs %v, want 3 from files by ann with [j]",
@@ -179,7 +179,7 @@ j:
 			if err != nil || !got.Valid {
 				tc.t.Fatalf("push = %+v, %v", got, err)
 			}
-			isQuoted := func(p model.Problem) bool { return strings.Contains(p.Source, "gzip") }
+			isQuoted := func(p model.Diagnostic) bool { return strings.Contains(p.Source, "gzip") }
 			if slices.ContainsFunc(got.Problems, isQuoted) != p.ShowCommands {
 				tc.t.Errorf("problems = %+v, want the command only with ShowCommands", got.Problems)
 			}

@@ -16,7 +16,7 @@ import (
 // startNode creates a node and runs it in the background. The returned function stops and closes the node.
 func startNode(t *testing.T, opts Options) (*App, func()) {
 	t.Helper()
-	opts.Seams.Room = halfFullDisk
+	opts.Hooks.DiskSpace = halfFullDisk
 	a, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
@@ -55,11 +55,11 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 		id["found"] = true
 	})
 	opts := Options{Node: node}
-	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
+	opts.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	a, stop := startNode(t, opts)
 	await.True(t, "the files to be active", func() bool { _, ok := a.state.View().Job("j"); return ok })
 	run, err := a.apiBackend.Start(t.Context(), model.Actor{Name: "tester"},
-		model.StartRequest{Job: "j", Key: "k"})
+		model.StartRequest{Job: "j", IdempotencyKey: "k"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,9 +76,9 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	if _, err := a.admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
 		t.Error("a join was accepted before the new epoch")
 	}
-	client := ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills}
+	client := ingest.LeaderClient{Peers: a.peers, OnHeartbeats: a.resendPendingKills}
 	wrapperInfo := model.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
-	request := model.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: model.Nonce{9}, Ask: 1}
+	request := model.GrantRequest{Wrapper: wrapperInfo, Ref: ref, Nonce: model.Nonce{9}, RequestNum: 1}
 	var got model.GrantResponse
 	// Start waits for a leader, and so is the first request that the leader gets. But it waits only for seconds.
 	await.True(t, "a leader", func() bool {

@@ -94,7 +94,7 @@ func TestClientGetsNoLeaderError(t *testing.T) {
 			"jobs":  func() error { _, err := c.Jobs(tc.t.Context(), nil, 0); return err },
 			"start": func() error { _, err := c.Start(tc.t.Context(), client.Start{Job: "j"}); return err },
 			"key": func() error {
-				_, err := c.Start(tc.t.Context(), client.Start{Job: "j", Key: "k"})
+				_, err := c.Start(tc.t.Context(), client.Start{Job: "j", IdempotencyKey: "k"})
 				return err
 			},
 			"remove":   func() error { _, err := c.RemoveMember(tc.t.Context(), "n-b", true); return err },

@@ -30,9 +30,9 @@ func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 	// Each command deletes a limited amount, so it may take several rounds.
 	for {
 		view := a.state.View()
-		cmd.Round = view.NextRetentionNumber() // a sequence number that makes the command safe to repeat
+		cmd.Round = view.NextRetentionRound() // a sequence number that makes the command safe to repeat
 		// cmd.Feed is how many bytes of events fit on the disks, or 0 if only the configured limit applies.
-		isFeedTooLarge := cmd.Feed != 0 && a.state.Feed().Usage().Total > cmd.Feed
+		isFeedTooLarge := cmd.MaxFeedBytes != 0 && a.state.Feed().Usage().Total > cmd.MaxFeedBytes
 		isDue := view.RetentionDue(a.wallClock().UnixMilli(), &cmd) || isFeedTooLarge
 		if !isDue {
 			return nil
@@ -52,7 +52,7 @@ func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	isClockSuspect := len(a.clockFaults()) > 0
-	cmd := fsm.Retain{Doubt: isClockSuspect} // history does not age while the clock may be wrong
+	cmd := fsm.Retain{ClockUntrusted: isClockSuspect} // history does not age while the clock may be wrong
 
 	hosts := make(map[string]health.HostReport)
 	for id, host := range a.healthReports.QueryHostReports(ctx, a.node.Members()) {
@@ -72,12 +72,12 @@ func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 		ClockSuspect:  isClockSuspect,
 	}
 	r.diskLimit = calculator.NextOutputLimit(r.diskLimit)
-	cmd.Output = r.diskLimit.Bytes
+	cmd.MaxOutputBytes = r.diskLimit.Bytes
 	cmd.Disk = r.diskLimit
 
 	// Limit the change feed, which is the log of events.
 	const mayRaiseOutput = false
-	_, cmd.Feed, _ = health.StorageLimits(hosts, &settings, mayRaiseOutput)
+	_, cmd.MaxFeedBytes, _ = health.StorageLimits(hosts, &settings, mayRaiseOutput)
 	return cmd
 }
 

@@ -18,7 +18,7 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 	var fullNode atomic.Value
 	adjust := func(o *Options) {
 		name := o.NodeID
-		o.Seams.Room = func() (free, total uint64) {
+		o.Hooks.DiskSpace = func() (free, total uint64) {
 			if fullNode.Load() == name {
 				return 100 << 20, diskSize
 			}
@@ -38,7 +38,7 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 		fullNode.Store(f.lateNode)
 		f.start(f.lateNode)
 		time.Sleep(2 * time.Minute)
-		warnings := strings.Join(f.nodes[f.lateNode].status().Retention, "\n")
+		warnings := strings.Join(f.nodes[f.lateNode].status().RetentionWarnings, "\n")
 		if missing, _ := f.missingSegments(); len(missing) == 0 ||
 			!strings.Contains(warnings, "the disk of n-"+f.lateNode) {
 			f.t.Errorf("%d segments missing, warnings %q, want some and a warning about the disk",
@@ -48,9 +48,9 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		storedAfter := f.leader().state.View().OutputBytes()
 		if missing, _ := f.missingSegments(); storedAfter != stored || len(missing) > 0 ||
-			f.leader().status().Retention != nil {
+			f.leader().status().RetentionWarnings != nil {
 			f.t.Errorf("%d of %d bytes left, %d segments missing, warnings %q, want no loss or warning",
-				storedAfter, stored, len(missing), f.leader().status().Retention)
+				storedAfter, stored, len(missing), f.leader().status().RetentionWarnings)
 		}
 	})
 }

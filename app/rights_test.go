@@ -143,7 +143,7 @@ var expectedRights = slices.Concat(
 // silentLauncher matches machines, but starts no wrappers. Its runs stay unfinished until their start window ends.
 type silentLauncher struct{ scheduler.Launcher }
 
-func (silentLauncher) Place(*model.Job) string { return "" } // no standby wrappers
+func (silentLauncher) StandbyKey(*model.Job) string { return "" } // no standby wrappers
 
 func (silentLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
@@ -159,7 +159,7 @@ type rightsRig struct {
 func withRightsRig(t *testing.T, test func(r *rightsRig)) {
 	prepare := func(tc *testCluster) {
 		tc.adjustOptions = func(_ string, o *Options) {
-			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return silentLauncher{l} }
+			o.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return silentLauncher{l} }
 		}
 	}
 	withCustomCluster(t, prepare, func(tc *testCluster) {

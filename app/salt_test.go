@@ -129,11 +129,11 @@ func (m *fakeMaster) Key(_ context.Context, minion string) ([]byte, error) {
 	return []byte("key of " + minion), m.downErr()
 }
 
-func (*fakeMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
+func (*fakeMaster) KeyFingerprints(context.Context, string) (saltclient.KeyFingerprints, error) {
 	return saltclient.KeyFingerprints{}, nil
 }
 
-func (*fakeMaster) Standings(context.Context, []string) (map[string]saltclient.KeyStatus, error) {
+func (*fakeMaster) KeyStatuses(context.Context, []string) (map[string]saltclient.KeyStatus, error) {
 	return nil, nil
 }
 
@@ -152,7 +152,7 @@ func withSaltCluster(t *testing.T, hosts []string, test func(tc *testCluster, ma
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
 			if m := masters[name]; m != nil {
-				o.Seams.Salt = m
+				o.Hooks.Salt = m
 			}
 			tc.writeConfig(name,
 				"saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
@@ -219,12 +219,12 @@ func TestLaunchThroughRemoteMasters(t *testing.T) {
 		if got := masters["c"].published(); len(got) == len(viaC) {
 			t.Error("nothing was published through c while b was down")
 		}
-		if text := leader.salt.Problem(); text != "" {
+		if text := leader.salt.Fault(); text != "" {
 			t.Errorf("Problem with one working master = %q, want none", text)
 		}
 		masters["c"].setDown(true)
 		time.Sleep(30 * time.Second)
-		if text := leader.salt.Problem(); !strings.Contains(text, "n-b: ") || !strings.Contains(text, "n-c: ") {
+		if text := leader.salt.Fault(); !strings.Contains(text, "n-b: ") || !strings.Contains(text, "n-c: ") {
 			t.Errorf("Problem with no working master = %q, want it to name both", text)
 		}
 	})
@@ -261,14 +261,14 @@ func TestRunWithoutWrapper(t *testing.T) {
 			}
 		}
 		runs := 0
-		for num := uint64(1); num <= job.LastEnd.Num; num++ {
+		for num := uint64(1); num <= job.StatusRun.Num; num++ {
 			r, ok := v.Run(num)
 			if !ok || r.Job != "d" {
 				continue
 			}
 			runs++
 			target, _ := v.Target(model.TargetRef{Run: num})
-			if r.State != model.RunOK || target.Stored != 3 || target.Presumed ||
+			if r.State != model.RunOK || target.StoredBytes != 3 || target.Assumed ||
 				publishCounts[target.Launch] != 1 {
 				t.Errorf("run %+v published %d times, target %+v, want OK, once, with 3 bytes",
 					r, publishCounts[target.Launch], target)
@@ -296,11 +296,11 @@ func TestWindowsResultIsStored(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		v := tc.leader().state.View()
 		job, _ := v.Job("d")
-		if job.LastEnd == nil {
+		if job.StatusRun == nil {
 			t.Fatalf("no run has ended: %+v", job)
 		}
-		target, _ := v.Target(model.TargetRef{Run: job.LastEnd.Num})
-		if target.State != model.Failed || target.Code != -1073741819 || target.Stored != uint64(len(output)) {
+		target, _ := v.Target(model.TargetRef{Run: job.StatusRun.Num})
+		if target.State != model.Failed || target.Code != -1073741819 || target.StoredBytes != uint64(len(output)) {
 			t.Errorf("target = %+v, want failed with code -1073741819 and %d bytes", target, len(output))
 		}
 	})
@@ -362,7 +362,7 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 		if len(skips) != 1 || skips[0].Reason != model.SkipNoLauncher || skips[0].Count < 2 {
 			t.Errorf("skips = %+v, want one SkipNoLauncher with a count of at least 2", skips)
 		}
-		if text := tc.leader().salt.Problem(); !strings.HasPrefix(text, "no Salt connection: ") {
+		if text := tc.leader().salt.Fault(); !strings.HasPrefix(text, "no Salt connection: ") {
 			t.Errorf("Problem = %q, want no Salt connection", text)
 		}
 		for name, a := range tc.nodes {
@@ -411,7 +411,7 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		send := func(ctx context.Context, request []byte) ([]byte, error) {
 			return leader.peers.AskBytes(ctx, follower, peer.Salt, request)
 		}
-		remote := &saltclient.RemoteMaster{Node: "x", Ask: send, Term: func() uint64 { return oldTerm }}
+		remote := &saltclient.RemoteMaster{Node: "x", RoundTrip: send, Term: func() uint64 { return oldTerm }}
 		before := len(masters[follower].published())
 		p := &saltclient.Publication{ID: 1, Target: saltclient.TargetExpression{Type: "list", Text: []string{"m1"}}}
 		if _, err := remote.Publish(context.Background(), p); err != nil ||
@@ -477,13 +477,13 @@ func TestLargeOutputThroughRemoteMaster(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		v := tc.leader().state.View()
 		job, _ := v.Job("d")
-		if job.LastEnd == nil {
+		if job.StatusRun == nil {
 			t.Fatalf("no run has ended: %+v", job)
 		}
-		target, _ := v.Target(model.TargetRef{Run: job.LastEnd.Num})
-		if target.State != model.OK || target.Stored != 1<<20 || target.Stored+target.LeftOut != size {
+		target, _ := v.Target(model.TargetRef{Run: job.StatusRun.Num})
+		if target.State != model.OK || target.StoredBytes != 1<<20 || target.StoredBytes+target.LeftOutBytes != size {
 			t.Errorf("target is %s, %d bytes stored, %d left out (%s), want OK, 1 MiB and the rest",
-				target.State, target.Stored, target.LeftOut, target.Text)
+				target.State, target.StoredBytes, target.LeftOutBytes, target.Text)
 		}
 	})
 }

@@ -63,8 +63,8 @@ type fakeLauncher struct{ scheduler.Launcher }
 func (fakeLauncher) Resolve(context.Context, model.Job, []string, bool) ([]model.ResolvedMachine, error) {
 	return []model.ResolvedMachine{{Machine: "m1", Up: true}}, nil
 }
-func (fakeLauncher) Place(*model.Job) string { return "" } // no standby wrappers
-func (fakeLauncher) Certain() bool           { return true }
+func (fakeLauncher) StandbyKey(*model.Job) string { return "" } // no standby wrappers
+func (fakeLauncher) IsPublishReliable() bool      { return true }
 func (fakeLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
 }
@@ -115,13 +115,13 @@ func (f *lateNodeFixture) configureNode(name string, o *Options) {
 	o.Timings.SnapshotLogs = 8
 	o.Timings.SnapshotEvery = time.Second
 	o.Timings.TrailingLogs = 64
-	o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = fixtureSegmentBytes }
-	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
-	inner := o.Seams.Cluster
-	o.Seams.Cluster = func(c *cluster.Config) {
+	o.Hooks.FSMOptions = func(m *fsm.Options) { m.Output.SegmentBytes = fixtureSegmentBytes }
+	o.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
+	inner := o.Hooks.ClusterConfig
+	o.Hooks.ClusterConfig = func(c *cluster.Config) {
 		inner(c)
 		// Otherwise the late node would be rejected for reusing its ID with an empty log.
-		c.LogOf = nil
+		c.KnownLastIndex = nil
 		handler := c.PeerHandler
 		c.PeerHandler = func(ctx context.Context, kind byte, payload []byte) ([]byte, error) {
 			if err := f.recordRequest(name, kind, payload); err != nil {
@@ -170,7 +170,7 @@ func (f *lateNodeFixture) startRun(key string) model.TargetRef {
 	f.t.Helper()
 	leader := f.leader()
 	r, err := leader.apiBackend.Start(f.t.Context(), model.Actor{Name: "test"},
-		model.StartRequest{Job: "j", Key: key})
+		model.StartRequest{Job: "j", IdempotencyKey: key})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func (f *lateNodeFixture) startRun(key string) model.TargetRef {
 		}
 		wrapperInfo := model.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
 		got, err := leader.ingest.Start(f.t.Context(), model.GrantRequest{
-			Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1,
+			Wrapper: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), RequestNum: 1,
 		})
 		if err != nil || !got.Granted {
 			f.t.Fatalf("Start = %+v, %v, want a grant", got, err)
@@ -219,7 +219,7 @@ func (f *lateNodeFixture) report(ref model.TargetRef, update model.Update) {
 	got, err := f.leader().ingest.Report(f.t.Context(), []model.Report{
 		{Ref: ref, Nonce: nonceOf(ref), Updates: []model.Update{update}},
 	})
-	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].Next != update.Seq+1) {
+	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].NextSeq != update.Seq+1) {
 		f.t.Fatalf("Report = %+v, %v, want the update accepted", got, err)
 	}
 }
@@ -363,20 +363,20 @@ func TestLateNodeRejectsCorruptSegment(t *testing.T) {
 		f.runLateNode(func(missing []outlog.SegmentInfo) {
 			corrupt = missing[len(missing)/2]
 			path := filepath.Join(f.dataDir(leader), "segments", "output",
-				fmt.Sprintf("%010d.%04d.seg", corrupt.No, corrupt.Gen))
+				fmt.Sprintf("%010d.%04d.seg", corrupt.FirstNo, corrupt.Gen))
 			if !f.disks[leader].Corrupt(path, corrupt.Bytes/2, 4) {
 				f.t.Fatalf("%s has no %s", leader, path)
 			}
 		})
 		fetchesByNode := map[string]int{}
 		for _, req := range f.recordedRequests() {
-			if req.segment == corrupt.No && req.offset == 0 {
+			if req.segment == corrupt.FirstNo && req.offset == 0 {
 				fetchesByNode[req.node]++
 			}
 		}
 		if len(fetchesByNode) != 2 || fetchesByNode[leader] != 1 {
 			f.t.Errorf("segment %d fetches = %v, want 2 sources and one fetch from corrupt %s",
-				corrupt.No, fetchesByNode, leader)
+				corrupt.FirstNo, fetchesByNode, leader)
 		}
 	})
 }
@@ -393,7 +393,7 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 			case req.segment == compacted:
 				missing, _ := f.missingSegments()
 				checksumUnknown = checksumUnknown || slices.ContainsFunc(missing,
-					func(s outlog.SegmentInfo) bool { return s.No == compacted && s.Unknown })
+					func(s outlog.SegmentInfo) bool { return s.FirstNo == compacted && s.ContentUnknown })
 			case req.offset > 0 && compacted == 0:
 				compacted = req.segment
 				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnvelope(),
@@ -416,7 +416,7 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 			if err != nil {
 				f.t.Fatalf("%s: %v", name, err)
 			}
-			if r.Info.Gen != 1 || r.Info.Last != compacted+1 {
+			if r.Info.Gen != 1 || r.Info.LastNo != compacted+1 {
 				f.t.Errorf("%s: segment = %+v, want generation 1 spanning 2 segments", name, r.Info)
 			}
 			if err := r.Close(); err != nil {
@@ -439,7 +439,7 @@ func TestLateNodeResumesAfterCrash(t *testing.T) {
 		})
 		wanted := map[uint64]bool{}
 		for _, s := range missing {
-			wanted[s.No] = true
+			wanted[s.FirstNo] = true
 		}
 		laterRequests := f.recordedRequests()[requestsAtCrash:]
 		if len(laterRequests) == 0 {
@@ -467,7 +467,7 @@ func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
 		f.writeOutput(f.activeRun, 5000)
 		stored := func(name string) uint64 {
 			t, _ := f.nodes[name].state.View().Target(f.activeRun)
-			return t.Stored
+			return t.StoredBytes
 		}
 		for i := 0; i < 20 && stored(f.lateNode) < 6000; i++ {
 			time.Sleep(50 * time.Millisecond)
@@ -502,7 +502,7 @@ func TestUnavailableSegmentDoesNotBlockOthers(t *testing.T) {
 		}
 		f.start(f.lateNode)
 		time.Sleep(3 * time.Minute)
-		if missing, ok := f.missingSegments(); !ok || len(missing) != 1 || missing[0].No != 3 {
+		if missing, ok := f.missingSegments(); !ok || len(missing) != 1 || missing[0].FirstNo != 3 {
 			t.Errorf("missing after three minutes = %+v, want only segment 3", missing)
 		}
 		attempts := 0

@@ -32,8 +32,8 @@ func TestServeReturnsWhenComponentHangs(t *testing.T) {
 		tc.stop("c")
 		opts := tc.nodeOptions("c")
 		gossip := hangingGossip{release: make(chan struct{})}
-		opts.Seams.Gossip = gossip
-		opts.Seams.Cluster = func(c *cluster.Config) {
+		opts.Hooks.Gossip = gossip
+		opts.Hooks.ClusterConfig = func(c *cluster.Config) {
 			c.TLS = nil
 			c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return failingLog{inner} }
 		}

@@ -23,17 +23,17 @@ import (
 )
 
 // checkSettingsOnNodes returns the problems that the members would have with the given settings.
-func (a *App) checkSettingsOnNodes(ctx context.Context, s *model.Settings) (all []model.Problem) {
+func (a *App) checkSettingsOnNodes(ctx context.Context, s *model.Settings) (all []model.Diagnostic) {
 	members := a.node.Members()
-	answers := peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) ([]model.Problem, bool) {
-		problems, err := peer.Ask[[]model.Problem](ctx, a.peers, m.ID, peer.CheckSettings, *s)
+	answers := peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) ([]model.Diagnostic, bool) {
+		problems, err := peer.Ask[[]model.Diagnostic](ctx, a.peers, m.ID, peer.CheckSettings, *s)
 		return problems, err == nil
 	})
 	for _, m := range members {
 		problems, hasAnswered := answers[m.ID]
 		all = append(all, problems...)
 		if !hasAnswered {
-			all = append(all, model.Problem{
+			all = append(all, model.Diagnostic{
 				File: "node " + a.roster.NameOf(m.ID), Level: config.LevelNote,
 				Message: "has not checked the paths and addresses: it doesn't answer",
 			})
@@ -44,23 +44,23 @@ func (a *App) checkSettingsOnNodes(ctx context.Context, s *model.Settings) (all 
 
 // checkProposedSettings handles a peer.CheckSettings request. A problem that the node already has is not marked as
 // Ignored, so that one broken node doesn't block every strict push.
-func (a *App) checkProposedSettings(s model.Settings) ([]model.Problem, error) {
+func (a *App) checkProposedSettings(s model.Settings) ([]model.Diagnostic, error) {
 	if !a.caughtUp.Load() {
 		return nil, model.Errorf(model.CodeUnavailable, "this node is starting")
 	}
-	check := func(s *model.Settings) []model.Problem {
+	check := func(s *model.Settings) []model.Diagnostic {
 		return append(a.checkSettings(s), a.checkNewTLSFiles(listenSettingsOf(s).TLS)...)
 	}
 	existing := check(a.settingsForThisNode())
 	problems := check(&s)
 	for i, p := range problems {
-		problems[i].Ignored = p.Ignored && !slices.Contains(existing, p)
+		problems[i].HasNoEffect = p.HasNoEffect && !slices.Contains(existing, p)
 	}
 	return append(problems, a.noteOverriddenSettings(&s)...), nil
 }
 
 // noteOverriddenSettings returns a note for each setting in s that one of the node's own options overrides.
-func (a *App) noteOverriddenSettings(s *model.Settings) (notes []model.Problem) {
+func (a *App) noteOverriddenSettings(s *model.Settings) (notes []model.Diagnostic) {
 	for _, o := range []struct{ setting, option string }{
 		{"api_ws", "api"}, {"api_ws_port", "port"}, {"api_ws_bind_addr", "bind"}, {"logdir", "logdir"},
 		{"machines_ws_port", "websocket-port"}, {"machines_ws_bind_addr", "bind"},
@@ -75,23 +75,23 @@ func (a *App) noteOverriddenSettings(s *model.Settings) (notes []model.Problem) 
 	return notes
 }
 
-func (a *App) newSettingWarning(hint, format string, args ...any) model.Problem {
-	return model.Problem{
+func (a *App) newSettingWarning(hint, format string, args ...any) model.Diagnostic {
+	return model.Diagnostic{
 		File: "node " + a.opts.Node.Name, Level: config.LevelWarning, Message: fmt.Sprintf(format, args...), Hint: hint,
 	}
 }
 
 // warnIfUnusable returns a warning that the node can't use a setting, or nothing if err is nil.
-func (a *App) warnIfUnusable(setting string, err error, hint string) []model.Problem {
+func (a *App) warnIfUnusable(setting string, err error, hint string) []model.Diagnostic {
 	if err == nil {
 		return nil
 	}
 	p := a.newSettingWarning(hint, "can't use %s: %v", setting, err)
-	p.Ignored = true
-	return []model.Problem{p}
+	p.HasNoEffect = true
+	return []model.Diagnostic{p}
 }
 
-func (a *App) checkNewTLSFiles(files api.TLSFiles) []model.Problem {
+func (a *App) checkNewTLSFiles(files api.TLSFiles) []model.Diagnostic {
 	fallback := "the API keeps its current certificate"
 	if a.api.Certificate() == nil {
 		fallback = "the API stays on plain HTTP"
@@ -101,14 +101,14 @@ func (a *App) checkNewTLSFiles(files api.TLSFiles) []model.Problem {
 
 // checkSettings returns a warning for each setting that this node can't use, or that needs a restart. It doesn't check
 // the API's certificate.
-func (a *App) checkSettings(s *model.Settings) []model.Problem {
+func (a *App) checkSettings(s *model.Settings) []model.Diagnostic {
 	warnings := a.checkListenChange(s)
 
 	const localOnly = false
 	urlForSalt := ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
-	if s.Launcher == model.LauncherSalt && a.gateways.Own != urlForSalt {
+	if s.Launcher == model.LauncherSalt && a.gateways.OwnURL != urlForSalt {
 		warnings = append(warnings, a.newSettingWarning("restart the node",
-			"this node started with launcher: local, and still tells wrappers to connect to %s", a.gateways.Own))
+			"this node started with launcher: local, and still tells wrappers to connect to %s", a.gateways.OwnURL))
 	}
 
 	report := func(setting string, err error) {
@@ -137,7 +137,7 @@ func (a *App) checkSettings(s *model.Settings) []model.Problem {
 }
 
 // checkListenChange returns a warning if s has other addresses than the node listens on.
-func (a *App) checkListenChange(s *model.Settings) []model.Problem {
+func (a *App) checkListenChange(s *model.Settings) []model.Diagnostic {
 	current, wanted := a.listenAddrs, config.ListenAddresses(a.opts.Node, *s)
 	if current.Wrapper == wanted.Wrapper && slices.Equal(current.API, wanted.API) {
 		return nil
@@ -148,18 +148,18 @@ func (a *App) checkListenChange(s *model.Settings) []model.Problem {
 		return a.warnIfUnusable("the listen addresses", err,
 			listens+" instead; the address of a single node belongs in its own setting bind")
 	}
-	return []model.Problem{a.newSettingWarning("they apply after the next restart",
+	return []model.Diagnostic{a.newSettingWarning("they apply after the next restart",
 		"%s; its settings say %s and %s", listens, strings.Join(wanted.API, " "), wanted.Wrapper)}
 }
 
 // credentialsByOwner returns the files and variables from which nodes read secrets and CAs, by the setting or channel
 // that names them.
-func credentialsByOwner(s *model.Settings) map[string]model.SearchAccess {
-	all := map[string]model.SearchAccess{
+func credentialsByOwner(s *model.Settings) map[string]model.DestinationAuth {
+	all := map[string]model.DestinationAuth{
 		"elasticsearch_access": s.ElasticsearchAccess, "opensearch_access": s.OpensearchAccess,
 	}
 	add := func(owner, file, variable, caFile string) {
-		all[owner] = model.SearchAccess{PasswordFile: file, PasswordEnv: variable, CAFile: caFile}
+		all[owner] = model.DestinationAuth{PasswordFile: file, PasswordEnv: variable, CAFile: caFile}
 	}
 	for i, endpoint := range s.SaltAPI {
 		add(fmt.Sprintf("salt_api[%d]", i), endpoint.PasswordFile, endpoint.PasswordEnv, endpoint.CAFile)

@@ -51,7 +51,7 @@ func startConfiguredNode(t *testing.T, opts Options) (*App, func()) {
 func waitForWarning(t *testing.T, a *App, text string) {
 	t.Helper()
 	await.True(t, "the status to say "+text, func() bool {
-		return strings.Contains(fmt.Sprint(a.status().Problems), text)
+		return strings.Contains(fmt.Sprint(a.status().Diagnostics), text)
 	})
 }
 
@@ -135,7 +135,7 @@ func TestNodeStartsDespitePushedPort(t *testing.T) {
 			a, stop = startConfiguredNode(t, Options{Node: node})
 			defer stop()
 
-			if len(pushed.Problems) != 1 || !pushed.Problems[0].Ignored {
+			if len(pushed.Problems) != 1 || !pushed.Problems[0].HasNoEffect {
 				t.Errorf("problems of the push = %v, want one that fails a strict push", pushed.Problems)
 			}
 			if !reflect.DeepEqual(a.listenAddrs, before) {
@@ -174,7 +174,7 @@ func TestEveryNodeChecksPushedPaths(t *testing.T) {
 		if len(forViewer) != 0 {
 			t.Errorf("a viewer learns about the nodes' files: %v", forViewer)
 		}
-		if len(first) != len(tc.nodes) || len(again) != len(first) || !first[0].Ignored || again[0].Ignored {
+		if len(first) != len(tc.nodes) || len(again) != len(first) || !first[0].HasNoEffect || again[0].HasNoEffect {
 			t.Errorf("problems = %#v, then %#v, want one for each node that is strict only when new", first, again)
 		}
 	})
@@ -198,7 +198,7 @@ func TestRestrictedPreviewLooksUpNoPath(t *testing.T) {
 
 			problems := mustPush(tc.t, a, push).Problems
 
-			revealsMode := slices.ContainsFunc(problems, func(p model.Problem) bool {
+			revealsMode := slices.ContainsFunc(problems, func(p model.Diagnostic) bool {
 				return strings.Contains(p.Hint, "chmod")
 			})
 			if revealsMode == isRestricted {
@@ -247,7 +247,7 @@ func TestPushNamesWhatItRemoves(t *testing.T) {
 		if !slices.Equal(got.DroppedFiles, []string{"settings.yaml"}) || len(got.Changes.SettingChanges) != 2 {
 			t.Errorf("push = %+v, want settings.yaml dropped and 2 changes", got)
 		}
-		revision := summary.RevisionOf(&a.state.View().History()[2])
+		revision := summary.RevisionOf(&a.state.View().Revisions()[2])
 		if got, want := revision.ChangesText(), "channel ops removed, setting cluster_name removed"; got != want {
 			t.Errorf("history = %q, want %q", got, want)
 		}

@@ -22,10 +22,10 @@ type appliedSettings struct {
 	probeMu sync.Mutex                     // keeps two checks from opening the same port at once
 
 	warningsMu sync.Mutex
-	warnings   []model.Problem
+	warnings   []model.Diagnostic
 }
 
-func (s *appliedSettings) currentWarnings() []model.Problem {
+func (s *appliedSettings) currentWarnings() []model.Diagnostic {
 	s.warningsMu.Lock()
 	defer s.warningsMu.Unlock()
 	return s.warnings
@@ -58,7 +58,7 @@ func (a *App) settingsForThisNode() *model.Settings {
 	}
 
 	s := active.Settings
-	s.APIWS = own.APIWS
+	s.APIOnNetwork = own.APIOnNetwork
 	s.APIBind, s.APIPort = own.APIBind, own.APIPort
 	s.WrapperBind, s.WrapperPort = own.WrapperBind, own.WrapperPort
 	if own.APITLSCert != "" {

@@ -31,7 +31,7 @@ func (tc *testCluster) assertCanLose(want int) {
 	}
 }
 
-func isStuck(m api.Member) bool { return m.Stuck != "" }
+func isStuck(m api.Member) bool { return m.UnfitReason != "" }
 
 // The leader reaches both followers. But if it were lost, they could not elect a new one.
 func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
@@ -136,7 +136,7 @@ func TestLeaderWithSlowDiskHandsOver(t *testing.T) {
 	isSlow := map[string]*atomic.Bool{"a": {}, "b": {}, "c": {}}
 	wrapLogs := func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
-			o.Seams.Cluster = func(c *cluster.Config) {
+			o.Hooks.ClusterConfig = func(c *cluster.Config) {
 				c.TLS = nil
 				c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return slowLog{inner, isSlow[name]} }
 			}
@@ -163,7 +163,7 @@ func TestDoctorAndHealthNameNodeWhoseStateDiffers(t *testing.T) {
 	prepare := func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
 			if name == "c" {
-				o.Seams.FSM = func(store *fsm.Store) cluster.StateMachine { return misreadingFSM{store, &isBuggy} }
+				o.Hooks.WrapFSM = func(store *fsm.Store) cluster.StateMachine { return misreadingFSM{store, &isBuggy} }
 			}
 		}
 	}

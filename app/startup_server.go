@@ -40,7 +40,7 @@ func (a *App) startProgressServer() *startupProgressServer {
 	s := &startupProgressServer{
 		sockets: a.opts.socketCache, log: a.log.With("component", "api"), issue: a.issueAPICertificate,
 	}
-	if a.opts.Seams.Listen != nil { // a test has replaced the network
+	if a.opts.Hooks.Listen != nil { // a test has replaced the network
 		s.sockets = nil
 	}
 
@@ -64,7 +64,7 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 	}
 
 	srv := server.NewStartupPlaceholder(s.nodeStartingError, server.Config{
-		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
+		Log: s.log, TLS: apiTLSFiles(settings), ErrorPage: ui.ErrorPage(s.log),
 		IssueCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return s.issue(hello, settings)
 		},

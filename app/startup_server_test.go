@@ -31,7 +31,7 @@ func TestStartupServerRespondsDuringSlowStart(t *testing.T) {
 	for _, ports := range [][2]string{{portA, portB}, {portA, portB}, {portB, portA}} {
 		writePorts(ports[0], ports[1])
 		unblock := make(chan struct{})
-		opts := Options{Node: node, Seams: Hooks{Machine: func(*fsm.Options) { <-unblock }}}
+		opts := Options{Node: node, Hooks: Hooks{FSMOptions: func(*fsm.Options) { <-unblock }}}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- Serve(ctx, opts) }()

@@ -23,29 +23,29 @@ import (
 func (a *App) status() summary.NodeStatus {
 	raftStatus := a.node.Status()
 	status := summary.NodeStatus{
-		Name:     a.opts.Node.Name,
-		ID:       raftStatus.ID,
-		Version:  buildinfo.Version(),
-		Role:     raftStatus.State,
-		Term:     raftStatus.Term,
-		Commit:   raftStatus.CommitIndex,
-		Applied:  raftStatus.AppliedIndex,
-		Started:  a.startedAt,
-		Problems: a.configProblems(),
-		Launcher: a.salt.Problem(), // empty if the launcher works
+		Name:          a.opts.Node.Name,
+		ID:            raftStatus.ID,
+		Version:       buildinfo.Version(),
+		Role:          raftStatus.State,
+		Term:          raftStatus.Term,
+		Commit:        raftStatus.CommitIndex,
+		Applied:       raftStatus.AppliedIndex,
+		Started:       a.startedAt,
+		Diagnostics:   a.configProblems(),
+		LauncherFault: a.salt.Fault(), // empty if the launcher works
 	}
-	status.UnmergedProblems = a.files.UnmergedProblems()
-	status.RestoredParts = a.state.View().RestoredParts()
+	status.UnmergedDiagnostics = a.files.UnmergedDiagnostics()
+	status.UploadedBackupParts = a.state.View().UploadedBackupParts()
 	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
 	status.Members = a.describeMembers(&raftStatus)
 
 	// Explain why the node is not ready, if it isn't.
-	membershipProblem := a.membership.Problem()
-	status.Forming = membershipProblem // why the node is not a working member
+	membershipProblem := a.membership.NotWorkingReason()
+	status.NotMemberReason = membershipProblem // why the node is not a working member
 	if membershipProblem != "" {
-		status.Unready = append(status.Unready, membershipProblem)
+		status.UnreadyReasons = append(status.UnreadyReasons, membershipProblem)
 	} else if !a.caughtUp.Load() {
-		status.Unready = append(status.Unready, "it may be missing changes committed before it started")
+		status.UnreadyReasons = append(status.UnreadyReasons, "it may be missing changes committed before it started")
 	}
 
 	if store := a.state.Feed(); store != nil {
@@ -59,14 +59,14 @@ func (a *App) status() summary.NodeStatus {
 	status.FailedChecks = a.members.FailedChecks()
 	status.ClusterFaults = a.membership.Faults()
 	for _, w := range a.retentionWarnings() {
-		status.Retention = append(status.Retention, w.Text)
+		status.RetentionWarnings = append(status.RetentionWarnings, w.Text)
 	}
 	return status
 }
 
 // configProblems returns this node's problems with its settings and its files.
-func (a *App) configProblems() []model.Problem {
-	return slices.Concat(a.settings.currentWarnings(), a.files.Problems())
+func (a *App) configProblems() []model.Diagnostic {
+	return slices.Concat(a.settings.currentWarnings(), a.files.Diagnostics())
 }
 
 // describeMembers returns what this node knows about each member of the cluster, sorted by name.
@@ -81,9 +81,9 @@ func (a *App) describeMembers(raftStatus *cluster.Status) (members []api.Member)
 			Voter:        m.Voter,
 			Leader:       m.ID == raftStatus.LeaderID,
 			Version:      record.Version,
-			ConfigDigest: record.Files,
-			Seen:         gossipPeers[m.ID].State,
-			Stuck:        a.members.Stuck(m.ID),
+			ConfigDigest: record.FilesDigest,
+			GossipState:  gossipPeers[m.ID].State,
+			UnfitReason:  a.members.UnfitReason(m.ID),
 		})
 	}
 	slices.SortFunc(members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
@@ -99,7 +99,7 @@ func (a *App) faults() (faults []string) {
 		faults = append(faults, "its data is still in the form of an older release: upgrade all other nodes")
 	}
 	faults = append(faults, a.clockFaults()...)
-	if problem := a.diskGuard.Problem(); problem != "" {
+	if problem := a.diskGuard.Warning(); problem != "" {
 		faults = append(faults, problem)
 	}
 	return faults
@@ -107,11 +107,11 @@ func (a *App) faults() (faults []string) {
 
 // clockFaults returns the reasons why this node's clock may be wrong. Only the leader detects such faults.
 func (a *App) clockFaults() (faults []string) {
-	if problem := a.clocks.Problem(); problem != "" {
+	if problem := a.clocks.Warning(); problem != "" {
 		faults = append(faults, problem)
 	}
-	if s := a.scheduler.Status(); s.Alarm != "" {
-		faults = append(faults, s.Alarm)
+	if s := a.scheduler.Status(); s.PauseReason != "" {
+		faults = append(faults, s.PauseReason)
 	}
 	return faults
 }
@@ -124,11 +124,11 @@ func (a *App) leaderStats() *health.LeaderStats {
 	}
 	schedulerStatus := a.scheduler.Status()
 	return &health.LeaderStats{
-		Millis:  leadDuration.Milliseconds(),
-		Next:    schedulerStatus.NextTick,
-		NextJob: schedulerStatus.NextJob,
-		Claims:  claims,
-		Lag:     p99LagMillis,
+		LeadingMillis: leadDuration.Milliseconds(),
+		NextTick:      schedulerStatus.NextTick,
+		NextJob:       schedulerStatus.NextJob,
+		Claims:        claims,
+		P99LagMillis:  p99LagMillis,
 	}
 }
 
@@ -137,16 +137,16 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	var report health.HostReport
 
 	// Disk and stored output.
-	report.DiskFree, report.DiskAll = a.diskGuard.Free()
-	report.PausedJobLogs = a.diskGuard.PausedJobLogs()
+	report.DiskFree, report.DiskTotal = a.diskGuard.Free()
+	report.PausedJobLogDir = a.diskGuard.PausedJobLogDir()
 	report.OldKeyRuns = a.launchKeys.DescribeRunsWithOldKeys()
-	report.JobLogProblem = a.jobLogs.Problem()
+	report.JobLogFault = a.jobLogs.FailureReason()
 	var scrubErr error
 	report.Scrubbing, scrubErr = a.scrubber.Status()
 	report.DamagedFiles = append(a.segments.DamagedFiles(), a.node.DamagedSnapshots()...)
-	sinceLoss := a.wallClock().Sub(time.UnixMilli(a.state.View().LastLossMillis()))
+	sinceLoss := a.wallClock().Sub(time.UnixMilli(a.state.View().LastSegmentLossMillis()))
 	report.RecentLoss = a.leaderTerm.Load() != 0 && sinceLoss < time.Hour
-	report.Missing = a.segments.MissingCount() // files that are still to be fetched from other nodes
+	report.MissingSegments = a.segments.MissingCount() // files that are still to be fetched from other nodes
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()
 		storedBytes := usage.Live
@@ -154,43 +154,43 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 			storedBytes = usage.Local // Live is unknown until this node has fetched all output files
 		}
 		// Retired files are about to be deleted, so their space is available for output.
-		report.OutputRoom = a.diskGuard.OutputCapacity(storedBytes+usage.Retired, a.state.SnapshotSize())
+		report.OutputCapacity = a.diskGuard.OutputCapacity(storedBytes+usage.ObsoleteBytes, a.state.SnapshotSize())
 		if err := cmp.Or(scrubErr, store.CompactionErr()); err != nil {
-			report.Damaged = err.Error()
+			report.DamageReason = err.Error()
 		}
 	}
 
-	report.Errors = countConfigErrors(a.files.Problems())
-	report.Settings = a.settings.currentWarnings()
+	report.ConfigErrors = countConfigErrors(a.files.Diagnostics())
+	report.SettingWarnings = a.settings.currentWarnings()
 	report.Faults = a.faults()
 
 	// Network.
 	linkStats := a.node.LinkStats()
-	report.Slow = linkStats.Slow // the factor by which Raft's timeouts are extended
+	report.RaftMultiplier = linkStats.TimeoutMultiplier // the factor by which Raft's timeouts are extended
 	report.Elections = linkStats.Elections
 	report.Behind = linkStats.Behind
-	report.Unreached = linkStats.Unreached
+	report.UnreachedVoters = linkStats.UnreachedVoters
 	report.WriteMillis = linkStats.WriteTime.Milliseconds()
 	report.AvoidsLeading = a.opts.Node.AvoidLeading
-	report.Trips = map[string]int64{}
-	for id, trip := range linkStats.Trips {
-		report.Trips[id] = trip.Milliseconds()
-		report.Trip = max(report.Trip, trip.Milliseconds())
+	report.RoundTripMillis = map[string]int64{}
+	for id, trip := range linkStats.RoundTrips {
+		report.RoundTripMillis[id] = trip.Milliseconds()
+		report.MaxRoundTripMillis = max(report.MaxRoundTripMillis, trip.Milliseconds())
 	}
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
 		report.Backlog = a.ownBacklog()
 	}
 
-	report.Leads = a.leaderStats()
-	report.State = a.stateChecker.Last()
-	report.Zones = zones.Version()
+	report.LeaderStats = a.leaderStats()
+	report.StateHash = a.stateChecker.Last()
+	report.TZDataVersion = zones.Version()
 	if a.api != nil { // nil while the node is still being opened
-		report.Salt = a.salt.Problem()
-		report.Membership = a.membership.Faults()
+		report.SaltFault = a.salt.Fault()
+		report.MembershipFaults = a.membership.Faults()
 		if cert := a.api.Certificate(); cert != nil {
-			report.Certificate = cert.Problem
-			report.NoTLS = cert.Level == api.LevelFail // clients already reject the certificate
+			report.CertificateFault = cert.Problem
+			report.CertificateRejected = cert.Level == api.LevelFail // clients already reject the certificate
 		}
 	}
 	return report, nil
@@ -209,7 +209,7 @@ func (a *App) ownBacklog() backlog.ByJob {
 }
 
 // countConfigErrors returns the number of problems that prevent the configuration files from being activated.
-func countConfigErrors(problems []model.Problem) (n int) {
+func countConfigErrors(problems []model.Diagnostic) (n int) {
 	for _, p := range problems {
 		if p.Level == config.LevelError {
 			n++

@@ -10,7 +10,7 @@ func TestClusterStatusIncludesDisksAndSchedules(t *testing.T) {
 	withTickingCluster(t, func(tc *testCluster) {
 		for name, a := range tc.nodes {
 			got, err := a.members.Cluster(tc.t.Context())
-			if err != nil || got.LedMillis == nil || *got.LedMillis < 1000 || got.Schedules == nil {
+			if err != nil || got.LeaderTenureMillis == nil || *got.LeaderTenureMillis < 1000 || got.Schedules == nil {
 				t.Fatalf("%s: cluster = %+v, %v, want schedules and at least 1s of leadership", name, got, err)
 			}
 			schedules := got.Schedules

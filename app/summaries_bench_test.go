@@ -28,8 +28,8 @@ type benchNode struct {
 }
 
 func (n benchNode) Read(context.Context, bool) (summary.View, error) { return n.store.View(), nil }
-func (n benchNode) Contact() summary.LeaderContact {
-	return summary.LeaderContact{Name: "a", Leader: "a", Working: true}
+func (n benchNode) LastLeaderContact() summary.LeaderContact {
+	return summary.LeaderContact{NodeName: "a", Leader: "a", IsMember: true}
 }
 func (n benchNode) Status(context.Context) summary.NodeStatus {
 	return summary.NodeStatus{Name: "a", Leader: "a"}
@@ -54,7 +54,7 @@ func (o benchOutput) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-func (n benchNode) Source(string, model.Digest) string { return "" }
+func (n benchNode) JobSource(string, model.Digest) string { return "" }
 
 // runGenerator fills a store with finished runs.
 type runGenerator struct {
@@ -75,18 +75,18 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 // addRunWithCodes is like addRun, but codeOf returns the exit code of the machine at each position.
 func (g *runGenerator) addRunWithCodes(request model.StartRequest, machines []string, codeOf func(int) int) {
 	g.runs++
-	request.Key = fmt.Sprint(g.runs)
+	request.IdempotencyKey = fmt.Sprint(g.runs)
 	num := g.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-	g.MustApply(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
+	g.MustApply(&fsm.SetTargets{Run: num, ListID: "1", Last: true, Machines: machines})
 	launch := g.MustApply(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
 		ref := model.TargetRef{Run: num, Target: uint32(i)}
 		g.MustApply(&fsm.StartTarget{
-			Ask: model.GrantRequest{
-				Ref:   ref,
-				Nonce: model.Nonce{1},
-				Ask:   1,
-				Sight: model.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"},
+			Request: model.GrantRequest{
+				Ref:        ref,
+				Nonce:      model.Nonce{1},
+				RequestNum: 1,
+				Wrapper:    model.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"},
 			},
 		})
 		code := codeOf(i)
@@ -115,7 +115,7 @@ func BenchmarkSummaries(b *testing.B) {
 	changedRuns, tracking := index.NewChangeTracker(), true
 	store := apptest.NewStore(b, func(ch fsm.Change) {
 		if tracking {
-			changedRuns.Record(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
+			changedRuns.Record(ch.Index, ch.Runs, ch.StateReplaced || ch.NewEpoch)
 		} else {
 			changedRuns.Advance(ch.Index)
 		}
@@ -127,7 +127,7 @@ func BenchmarkSummaries(b *testing.B) {
 		jobs[i].Group, jobs[i].AllowOverlap = fmt.Sprint("group-", i%20), true
 	}
 	store.Activate(jobs...)
-	srv, err := server.New(server.Config{Node: benchNode{store: store}, Touched: changedRuns})
+	srv, err := server.New(server.Config{Node: benchNode{store: store}, ChangeTracker: changedRuns})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -82,7 +82,7 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	}
 
 	raftStatus := a.node.Status()
-	problem := a.membership.Problem()
+	problem := a.membership.NotWorkingReason()
 	switch {
 	case problem != "":
 		description = problem

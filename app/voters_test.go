@@ -13,7 +13,7 @@ import (
 
 // voterMessages returns the types of the messages about too few voters that were due to the channels.
 func voterMessages(a *App) (types []model.EventType) {
-	for _, e := range a.state.View().Told() {
+	for _, e := range a.state.View().RecentAlertEvents() {
 		if e.State == string(model.AlertVoters) {
 			types = append(types, e.Type)
 		}

@@ -49,18 +49,18 @@ import (
 
 // unsetOnPurpose lists the options that a new node leaves unset, with the reasons.
 var unsetOnPurpose = map[string]string{
-	"cluster.Config.Idle":            "only while a standalone node waits to join",
-	"cluster.Config.Wait":            "only while a node joins, or has lost its log",
-	"cluster.Config.Memory":          "for tests",
-	"cluster.Config.WrapLogStore":    "for tests",
-	"cluster.Config.WrapStableStore": "for tests",
-	"fsm.Options.PackAtOnce":         "for tests",
-	"local.Launcher.BasicLauncher":   "has no fields",
-	"member.Membership.Standing":     "state, not an option",
-	"outlog.Options.MaxOpenFiles":    "has a default",
-	"outlog.Options.SegmentBytes":    "has a default",
-	"server.Config.TLS":              "replaced by Server.SetTLS",
-	"wsgateway.Config.Limits":        "has defaults",
+	"cluster.Config.RefusesJoins":     "only while a standalone node waits to join",
+	"cluster.Config.WaitForAdmission": "only while a node joins, or has lost its log",
+	"cluster.Config.Memory":           "for tests",
+	"cluster.Config.WrapLogStore":     "for tests",
+	"cluster.Config.WrapStableStore":  "for tests",
+	"fsm.Options.CompactRunsAtOnce":   "for tests",
+	"local.Launcher.BasicLauncher":    "has no fields",
+	"member.Membership.State":         "state, not an option",
+	"outlog.Options.MaxOpenFiles":     "has a default",
+	"outlog.Options.SegmentBytes":     "has a default",
+	"server.Config.TLS":               "replaced by Server.SetTLS",
+	"wsgateway.Config.Limits":         "has defaults",
 }
 
 // optionFinder collects the options of a node's components. These are the fields of structs whose names end in Options
@@ -120,11 +120,11 @@ func TestNodeSetsEveryOption(t *testing.T) {
 	peers := []cluster.Peer{{ID: "a", Addr: ownAddr(6)}, {ID: "b", Addr: ownAddr(7)}}
 	var stateOptions fsm.Options
 	var clusterConfig cluster.Config
-	a, err := New(Options{Node: node, NodeID: "a", ClusterID: uuid.NewV4().String(), Peers: peers, Seams: Hooks{
-		Room:    func() (free, total uint64) { return 1 << 30, 2 << 30 },
-		Salt:    fleetMaster{salttest.NewFleet().NewMaster("n")},
-		Machine: func(o *fsm.Options) { stateOptions = *o },
-		Cluster: func(c *cluster.Config) { clusterConfig = *c },
+	a, err := New(Options{Node: node, NodeID: "a", ClusterID: uuid.NewV4().String(), Peers: peers, Hooks: Hooks{
+		DiskSpace:     func() (free, total uint64) { return 1 << 30, 2 << 30 },
+		Salt:          fleetMaster{salttest.NewFleet().NewMaster("n")},
+		FSMOptions:    func(o *fsm.Options) { stateOptions = *o },
+		ClusterConfig: func(c *cluster.Config) { clusterConfig = *c },
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestNodeSetsEveryOption(t *testing.T) {
 			t.Errorf("%s is unset: set it, or give the reason in unsetOnPurpose", name)
 		}
 	}
-	if timings := clusterConfig.Timings; timings.Slow == 0 || timings.TrailingLogs == 0 {
+	if timings := clusterConfig.Timings; timings.Multiplier == 0 || timings.TrailingLogs == 0 {
 		t.Errorf("Raft's timings = %+v, want raft_multiplier and the limits of a small disk", timings)
 	}
 	for name := range unsetOnPurpose {
@@ -154,8 +154,8 @@ func TestNodeSetsEveryOption(t *testing.T) {
 		}
 	}
 	for _, name := range []string{
-		"scheduler.Options.Clocks", "wsgateway.Config.Identity", "server.Config.Node", "saltclient.Options.Leads",
-		"ingest.Options.Admit", "sinks.Options.HasRoom", "local.Options.Withhold",
+		"scheduler.Options.Clocks", "wsgateway.Config.Identity", "server.Config.Node", "saltclient.Options.IsLeader",
+		"ingest.Options.Admit", "sinks.Options.HasDiskSpace", "local.Options.SecretEnvVars",
 	} {
 		if _, isFound := finder.isSet[name]; !isFound {
 			t.Errorf("optionFinder no longer reaches %s", name)
@@ -201,7 +201,7 @@ func TestNodesRunEveryLoop(t *testing.T) {
 			a.files.ReloadOnRequest, a.files.TrackActive, a.membership.Run, a.diskGuard.Watch,
 			(*delivery.OutageReporter).Run, (*delivery.DiskFailureReporter).ReportRemovals,
 			(*delivery.DiskFailureReporter).ReportRecovery, idleGossip.Run, a.salt.Run,
-			a.announcer.Run, a.gateways.Announce, a.localStandbys.Run, a.segments.Fetch, a.members.WatchReserve,
+			a.announcer.Run, a.gateways.Announce, a.localStandbys.Run, a.segments.Fetch, a.members.WatchHealth,
 			a.stateChecker.Run, a.scrubber.Run, a.jobLogs.Run, a.gateway.Serve, a.api.RefreshSummariesLoop, a.api.Serve,
 		}
 		onLeader := []any{
@@ -230,7 +230,7 @@ func TestNodeHandlesEveryKindOfRequest(t *testing.T) {
 		t.Fatalf("found %d kinds (%v); has the file changed?", len(kinds), err)
 	}
 	_, node := setUpNode(t)
-	a, err := New(Options{Node: node, Seams: Hooks{Room: halfFullDisk}})
+	a, err := New(Options{Node: node, Hooks: Hooks{DiskSpace: halfFullDisk}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func TestLeaderDecisionsCarryItsTerm(t *testing.T) {
 	}
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
-			o.Seams.Proposer = func(p Proposer) Proposer { return proposalSpy{p, observe} }
+			o.Hooks.WrapProposer = func(p Proposer) Proposer { return proposalSpy{p, observe} }
 			tc.writeConfig(name, "saltpeter_config: {launcher: local, default_wrapper_path: /none, notify: [ops]}\n"+
 				"saltpeter_notify: {ops: {webhook_file: "+tc.dir+"/missing}}\n"+
 				"j: {schedule: '*/10 * * * * *', targets: local-1, command: 'true'}\n")
@@ -327,7 +327,7 @@ func TestTimesMissedBeforeOfflineEditAreRecorded(t *testing.T) {
 func withFakeLauncher(t *testing.T, test func(tc *testCluster)) {
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(_ string, o *Options) {
-			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
+			o.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
@@ -355,8 +355,8 @@ func TestMaintenanceStopsLaunchedWrapper(t *testing.T) {
 		time.Sleep(2 * time.Second)
 
 		grant, err := leader.ingest.Start(ctx, model.GrantRequest{
-			Sight: model.WrapperInfo{Launch: target.Launch, Machine: "m1"},
-			Ref:   target.Ref, Nonce: model.Nonce{1}, Ask: 1,
+			Wrapper: model.WrapperInfo{Launch: target.Launch, Machine: "m1"},
+			Ref:     target.Ref, Nonce: model.Nonce{1}, RequestNum: 1,
 		})
 
 		if err != nil || grant.Granted || !strings.Contains(grant.Refusal, "maintenance") {
@@ -396,8 +396,8 @@ func TestGatewayAcceptsOnlyRightKeyAndToken(t *testing.T) {
 	var gateway wsgateway.Config
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
-			o.Seams.Salt = fleetMaster{fleet.NewMaster("n-" + name)}
-			o.Seams.Gateway = func(c *wsgateway.Config) { gateway = *c }
+			o.Hooks.Salt = fleetMaster{fleet.NewMaster("n-" + name)}
+			o.Hooks.GatewayConfig = func(c *wsgateway.Config) { gateway = *c }
 			tc.writeConfig(name, "saltpeter_config: {launcher: salt}\n")
 		}
 	}, func(tc *testCluster) {
@@ -434,7 +434,7 @@ func TestNewFreesSpaceOnFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	a, err := New(Options{Node: node, Seams: Hooks{Room: func() (uint64, uint64) { return 0, 100 << 30 }}})
+	a, err := New(Options{Node: node, Hooks: Hooks{DiskSpace: func() (uint64, uint64) { return 0, 100 << 30 }}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -472,7 +472,9 @@ func TestNodeWithoutKeyOfUnfinishedRunStops(t *testing.T) {
 // What a gateway knows about its wrappers is obsolete after a restore or recovery.
 func TestNewEpochDisconnectsWrappers(t *testing.T) {
 	withCustomCluster(t, func(tc *testCluster) {
-		tc.adjustOptions = func(_ string, o *Options) { o.Seams.Gateway = func(c *wsgateway.Config) { c.TLS = nil } }
+		tc.adjustOptions = func(_ string, o *Options) {
+			o.Hooks.GatewayConfig = func(c *wsgateway.Config) { c.TLS = nil }
+		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return tc.net.Host("m1").Dial(ctx, addr) }
@@ -526,7 +528,7 @@ func TestLeaderDescribesItself(t *testing.T) {
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
 			o.Node.AvoidLeading = true
-			o.Seams.Salt = fleetMaster{salttest.NewFleet().NewMaster(name)}
+			o.Hooks.Salt = fleetMaster{salttest.NewFleet().NewMaster(name)}
 		}
 	}, func(tc *testCluster) {
 		for _, from := range nodeNames {
@@ -539,10 +541,12 @@ func TestLeaderDescribesItself(t *testing.T) {
 
 		report, _ := tc.leader().healthReport(struct{}{})
 
-		fields.AssertSet(tc.t, tc.leader().announcer.Facts(), "Over")
-		fields.AssertSet(tc.t, report, "Missing", "Errors", "Faults", "Wrappers", "Damaged", "Certificate", "NoTLS",
-			"Behind", "Unreached", "WriteMillis", "Settings", "Backlog", "Salt", "Membership", "PausedJobLogs",
-			"DamagedFiles", "RecentLoss", "Scrubbing", "JobLogProblem", "OldKeyRuns")
+		fields.AssertSet(tc.t, tc.leader().announcer.NodeInfo(), "BaseDigest")
+		fields.AssertSet(tc.t, report, "MissingSegments", "ConfigErrors", "Faults", "Wrappers", "DamageReason",
+			"CertificateFault", "CertificateRejected",
+			"Behind", "UnreachedVoters", "WriteMillis", "SettingWarnings", "Backlog", "SaltFault", "MembershipFaults",
+			"PausedJobLogDir",
+			"DamagedFiles", "RecentLoss", "Scrubbing", "JobLogFault", "OldKeyRuns")
 	})
 }
 
@@ -601,8 +605,8 @@ func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
 	}
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(_ string, o *Options) {
-			o.Seams.Proposer = func(p Proposer) Proposer { return proposalSpy{p, observe} }
-			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
+			o.Hooks.WrapProposer = func(p Proposer) Proposer { return proposalSpy{p, observe} }
+			o.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher {
 				return twoMachineLauncher{fakeLauncher{l}}
 			}
 		}
@@ -613,8 +617,8 @@ func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
 		second := model.TargetRef{Run: ref.Run, Target: 1}
 		target, _ := tc.leader().state.View().Target(second)
 		_, err := tc.leader().ingest.Start(tc.t.Context(), model.GrantRequest{
-			Sight: model.WrapperInfo{Launch: target.Launch, Machine: "m2"},
-			Ref:   second, Nonce: nonceOf(second), Ask: 1,
+			Wrapper: model.WrapperInfo{Launch: target.Launch, Machine: "m2"},
+			Ref:     second, Nonce: nonceOf(second), RequestNum: 1,
 		})
 		if err != nil {
 			tc.t.Fatal(err)
@@ -658,7 +662,7 @@ func TestStandaloneNodeThatIsToJoinIsIdle(t *testing.T) {
 	node = mustNodeConfig(t, dir, "--key-file", dir+"/key", "--join", unreachableAddr)
 	isIdle := false
 
-	a, err := New(Options{Node: node, Seams: Hooks{Cluster: func(c *cluster.Config) { isIdle = c.Idle }}})
+	a, err := New(Options{Node: node, Hooks: Hooks{ClusterConfig: func(c *cluster.Config) { isIdle = c.RefusesJoins }}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -702,7 +706,7 @@ func TestNewRejectsStandaloneNodeWithLostLog(t *testing.T) {
 func TestRemovalWithoutForceKeepsCopies(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		admitter, errOnlyCopy := *tc.leader().admitter, errors.New("it has the only copy")
-		admitter.KeepCopies = func(_ context.Context, _ cluster.Member, force bool) error {
+		admitter.CheckRemoval = func(_ context.Context, _ cluster.Member, force bool) error {
 			if force {
 				return nil
 			}

@@ -45,7 +45,7 @@ func newRealNode(t *testing.T, heartbeat, jobKeys string) *realNode {
 }
 
 func (n *realNode) start(hooks Hooks) {
-	a, stop := startNode(n.t, Options{Node: n.config, Seams: hooks})
+	a, stop := startNode(n.t, Options{Node: n.config, Hooks: hooks})
 	n.App = a
 	n.stop = sync.OnceFunc(stop)
 	n.t.Cleanup(n.stop)
@@ -81,7 +81,7 @@ func (n *realNode) waitForEnd() model.Target {
 // stalledLauncher never finds a run's machines, so nothing is launched.
 type stalledLauncher struct{ scheduler.Launcher }
 
-func (stalledLauncher) Place(*model.Job) string { return "" } // no standby wrappers
+func (stalledLauncher) StandbyKey(*model.Job) string { return "" } // no standby wrappers
 
 func (stalledLauncher) Resolve(
 	ctx context.Context, _ model.Job, _ []string, _ bool,
@@ -94,7 +94,7 @@ func (stalledLauncher) Resolve(
 func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
 	n := newRealNode(t, "10m", "schedule: never, command: 'printf x >> DIR/starts'")
 	data, backup := n.dir+"/data", n.dir+"/backup"
-	n.start(Hooks{Launcher: func(l scheduler.Launcher) scheduler.Launcher { return stalledLauncher{l} }})
+	n.start(Hooks{WrapLauncher: func(l scheduler.Launcher) scheduler.Launcher { return stalledLauncher{l} }})
 	n.startRun()
 	n.stop()
 	if err := os.CopyFS(backup, os.DirFS(data)); err != nil {
@@ -126,7 +126,7 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 	}
 	n.start(Hooks{})
 	n.startRun()
-	await.True(t, "output", func() bool { return n.target().Stored > 0 })
+	await.True(t, "output", func() bool { return n.target().StoredBytes > 0 })
 
 	if _, err := n.apiBackend.Kill(t.Context(), model.Actor{Name: "ann"}, 1, nil); err != nil {
 		t.Fatal(err)
@@ -146,9 +146,9 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 // A node that learns of a kill from a snapshot isn't notified of it.
 func TestHeartbeatRepeatsMissedKill(t *testing.T) {
 	n := newRealNode(t, "1s", "schedule: never, command: 'sleep 600'")
-	n.start(Hooks{Machine: func(o *fsm.Options) {
-		notify := o.Changed
-		o.Changed = func(change fsm.Change) {
+	n.start(Hooks{FSMOptions: func(o *fsm.Options) {
+		notify := o.OnChange
+		o.OnChange = func(change fsm.Change) {
 			change.Kills = nil
 			notify(change)
 		}

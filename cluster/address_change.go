@@ -50,22 +50,22 @@ type AddressStatus string
 
 // The results of an address check.
 const (
-	// AddressKnown means that the member's address has not changed. The node that did the check reached the member at
-	// the address on record.
-	AddressKnown AddressStatus = "known"
-	// AddressFree means that the member has left its old address and responds at its new one. The node that reports
+	// AddressUnchanged means that the member's address has not changed. The node that did the check reached the member
+	// at the address on record.
+	AddressUnchanged AddressStatus = "known"
+	// AddressApproved means that the member has left its old address and responds at its new one. The node that reports
 	// this status approves the move, but has not saved the new address yet.
-	AddressFree AddressStatus = "free"
+	AddressApproved AddressStatus = "free"
 	// AddressConfirmed means that the checking node has approved and saved the member's new address.
 	AddressConfirmed AddressStatus = "taken"
 )
 
 // addressConfirmationState tracks whether the other members recognize this node at its current address.
 type addressConfirmationState struct {
-	instance      string      // random ID of this process; see Node.Instance
+	instance      string      // random ID of this process; see Node.InstanceID
 	reachedByPeer atomic.Bool // another member has connected to this node by its ID
-	// forced is set while an operator forces a move (see Insist). It spreads to the voters that this node asks, because
-	// they may have moved too. It is cleared once the move is complete.
+	// forced is set while an operator forces a move (see ForceAddressChange). It spreads to the voters that this node
+	// asks, because they may have moved too. It is cleared once the move is complete.
 	forced atomic.Bool
 
 	checkLock chan struct{} // held during an address check; unlike with a mutex, waiting for it can be canceled
@@ -91,9 +91,9 @@ func (s *addressConfirmationState) setRaftBlockedReason(reason string) bool {
 	return changed
 }
 
-// Instance returns a random ID that distinguishes this process from all others, including one that runs on a copy of
+// InstanceID returns a random ID that distinguishes this process from all others, including one that runs on a copy of
 // the same data directory.
-func (n *Node) Instance() string { return n.addrState.instance }
+func (n *Node) InstanceID() string { return n.addrState.instance }
 
 // isOwnAddressConfirmed reports whether this node may use its advertised address for Raft traffic.
 func (n *Node) isOwnAddressConfirmed() bool {
@@ -147,11 +147,11 @@ func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
 	}
 }
 
-// Insist lowers the number of voters that must approve this node's new address to a simple majority, and checks the
-// address again. Call it only after an operator has declared that no other node uses this node's ID.
+// ForceAddressChange lowers the number of voters that must approve this node's new address to a simple majority, and
+// checks the address again. Call it only after an operator has declared that no other node uses this node's ID.
 //
 // It returns "" on success. Otherwise it returns the reason why this node's Raft traffic is still blocked.
-func (n *Node) Insist(ctx context.Context) (reason string) {
+func (n *Node) ForceAddressChange(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
 	return n.addrState.raftBlockedReason()
@@ -223,11 +223,11 @@ type addressEvidence struct {
 
 func (n *Node) addressEvidenceFrom(poll addressApprovalPoll) (evidence addressEvidence) {
 	for _, resp := range poll.responses {
-		status, addrKnownToVoter := resp.Place, resp.At
+		status, addrKnownToVoter := resp.AddressStatus, resp.KnownAddr
 		switch {
-		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
+		case status == AddressUnchanged && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
 			evidence.reachedAtConfiguredAddr = true
-		case status == AddressFree:
+		case status == AddressApproved:
 			evidence.voterHasOtherAddr = true
 			// Trust the voter's record, unless this node's log is newer.
 			evidence.disputed = evidence.disputed || !n.isLogAheadOf(resp)

@@ -49,12 +49,12 @@ func startMovableCluster(t *testing.T) *testCluster {
 	tc, leader := startThreeNodes(t, nil)
 	tc.hosts = map[string]string{}
 	tc.configure = func(_ string, cfg *Config) {
-		cfg.Peers, cfg.Wait = nil, true
+		cfg.Peers, cfg.WaitForAdmission = nil, true
 		var all []string
 		for _, host := range tc.hosts {
 			all = append(all, host+":8890")
 		}
-		cfg.Elsewhere = func() []string { return all }
+		cfg.AlternateAddresses = func() []string { return all }
 	}
 	tc.mustPropose(leader, "before")
 	tc.waitForConvergence()
@@ -81,19 +81,19 @@ func (tc *testCluster) waitForAddresses(want ...string) {
 func (tc *testCluster) waitForSilentReason(id, reason string) {
 	tc.t.Helper()
 	for range 200 {
-		if strings.Contains(tc.nodes[id].Status().Silent, reason) {
+		if strings.Contains(tc.nodes[id].Status().RaftBlockedReason, reason) {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	tc.t.Fatalf("%s: Silent = %q, want %q", id, tc.nodes[id].Status().Silent, reason)
+	tc.t.Fatalf("%s: Silent = %q, want %q", id, tc.nodes[id].Status().RaftBlockedReason, reason)
 }
 
 // assertNeverLeader fails the test if node id becomes the leader within a minute.
 func (tc *testCluster) assertNeverLeader(id string) {
 	tc.t.Helper()
 	for range 600 {
-		if st := tc.nodes[id].Status(); st.State == "leader" || st.Serving {
+		if st := tc.nodes[id].Status(); st.State == "leader" || st.Leading {
 			tc.t.Fatalf("%s unexpectedly leads or serves in term %d", id, st.Term)
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -151,7 +151,7 @@ func TestMoveNeedsOperatorWhileVoterIsDown(t *testing.T) {
 		tc.start("c")
 		tc.waitForSilentReason("c", "a does not answer")
 		tc.assertNeverLeader("b")
-		if reason := tc.nodes["c"].Insist(ctxCanceledAfter(20 * time.Second)); reason != "" {
+		if reason := tc.nodes["c"].ForceAddressChange(ctxCanceledAfter(20 * time.Second)); reason != "" {
 			t.Fatal(reason)
 		}
 		tc.mustPropose(tc.waitForLeader(), "after")
@@ -171,7 +171,7 @@ func TestForcedMoveDoesNotCoverLaterMove(t *testing.T) {
 		tc.start("b")
 		tc.start("c")
 		tc.waitForSilentReason("c", "a does not answer")
-		if reason := tc.nodes["c"].Insist(ctxCanceledAfter(20 * time.Second)); reason != "" {
+		if reason := tc.nodes["c"].ForceAddressChange(ctxCanceledAfter(20 * time.Second)); reason != "" {
 			t.Fatal(reason)
 		}
 		tc.waitForAddresses("a", "b", "x")
@@ -181,7 +181,7 @@ func TestForcedMoveDoesNotCoverLaterMove(t *testing.T) {
 		tc.hosts["c"] = "z"
 		tc.start("c")
 		time.Sleep(time.Minute)
-		if reason := tc.nodes["c"].Status().Silent; !strings.Contains(reason, "a does not answer") {
+		if reason := tc.nodes["c"].Status().RaftBlockedReason; !strings.Contains(reason, "a does not answer") {
 			t.Errorf("Silent = %q, want the second move to wait for a", reason)
 		}
 	})

@@ -32,8 +32,8 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode)
 	// The voters may have moved too, so get the other addresses at which they may be found. Do this before starting the
 	// timeout, because DNS lookups can be slow.
 	var extraAddrs []string
-	if n.cfg.Elsewhere != nil {
-		extraAddrs = n.cfg.Elsewhere()
+	if n.cfg.AlternateAddresses != nil {
+		extraAddrs = n.cfg.AlternateAddresses()
 	}
 
 	// Leave enough time for three dials: this node dials a voter, which dials this node's old and new address.
@@ -97,10 +97,10 @@ func (n *Node) requestAddressCheck(
 	ctx context.Context, wantID, addr string, mode addressPollMode,
 ) (resp JoinResponse, ok bool) {
 	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{
-		Returns: true,                      // only a query, not a request to join
-		Where:   true,                      // check the sender's address
-		Settle:  mode == pollCheckAndSave,  // save the sender's new address
-		Insist:  n.addrState.forced.Load(), // an operator has forced the move
+		IsQuery:      true,                      // only a query, not a request to join
+		CheckAddress: true,                      // check the sender's address
+		SaveAddress:  mode == pollCheckAndSave,  // save the sender's new address
+		ForceAddress: n.addrState.forced.Load(), // an operator has forced the move
 	})
 	isThisProcess := resp.Instance == n.addrState.instance // addr may lead back to this node
 	return resp, err == nil && resp.ClusterID == n.cfg.ClusterID && !isThisProcess

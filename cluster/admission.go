@@ -18,7 +18,7 @@ import (
 // only a query. A real request to join is forwarded to the leader, which admits the sender as a non-voter or explains
 // why it can't. The leader promotes the new member to voter later, once its log has caught up.
 //
-// Met, LogOf and Vet in n.cfg are optional callbacks into the program that uses this package.
+// Met, KnownLastIndex and ValidateJoin in n.cfg are optional callbacks into the program that uses this package.
 
 // serveJoinConn reads one JoinRequest from conn and writes the response. id is the sender's node ID, which the
 // handshake has already verified.
@@ -43,12 +43,12 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 
 	// Report a sender that may belong to a second cluster with the same key.
 	fromOtherCluster := req.ClusterID != "" && (req.ClusterID != n.cfg.ClusterID || n.wasRecoveredWithout(req))
-	if reportOtherCluster := n.cfg.Met; fromOtherCluster && reportOtherCluster != nil {
+	if reportOtherCluster := n.cfg.OnDuplicateCluster; fromOtherCluster && reportOtherCluster != nil {
 		reportOtherCluster(req)
 	}
 
 	var encoded []byte
-	if isQuery := req.Returns; isQuery {
+	if isQuery := req.IsQuery; isQuery {
 		encoded, err = json.Marshal(n.handleMembershipQuery(ctx, req))
 	} else {
 		encoded, err = n.forwardJoinToLeader(ctx, f)
@@ -81,21 +81,21 @@ func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinR
 
 	// The sender is outdated if its log is now shorter than it is known to have been.
 	knownIndex := uint64(0)
-	if highestStoredIndexOf := n.cfg.LogOf; highestStoredIndexOf != nil {
+	if highestStoredIndexOf := n.cfg.KnownLastIndex; highestStoredIndexOf != nil {
 		knownIndex = highestStoredIndexOf(req.ID)
 	}
 	outdated := req.LastIndex < knownIndex
 
-	if wantsAddressCheck := req.Where; wantsAddressCheck {
+	if wantsAddressCheck := req.CheckAddress; wantsAddressCheck {
 		// Settle asks this node to save the sender's new address. Don't do that for an outdated sender.
-		req.Settle = req.Settle && !outdated
+		req.SaveAddress = req.SaveAddress && !outdated
 		n.checkMemberAddress(ctx, req, &resp) // may set the outcome to Copied
 	}
 	if outdated && resp.Outcome != Copied {
 		resp.Outcome = Outdated
 		resp.Reason = fmt.Sprintf("its log ends at entry %d, but according to %s it previously had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
-		resp.At = n.findDuplicateNodeAddr(ctx, req) // "" unless another process has the sender's ID
+		resp.KnownAddr = n.findDuplicateNodeAddr(ctx, req) // "" unless another process has the sender's ID
 	}
 	return resp
 }
@@ -108,8 +108,8 @@ func (n *Node) addOwnIdentityToResponse(resp JoinResponse) JoinResponse {
 	resp.Instance = n.addrState.instance // a random ID of this process
 
 	// A silent node blocks its Raft traffic until its address is confirmed. An idle node runs alone and admits nobody.
-	resp.Silent = n.addrState.raftBlockedReason() != ""
-	resp.Idle = n.cfg.Idle
+	resp.RaftBlocked = n.addrState.raftBlockedReason() != ""
+	resp.RefusesJoins = n.cfg.RefusesJoins
 	return resp
 }
 
@@ -119,7 +119,7 @@ func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error
 	retryLater := func(reason string) ([]byte, error) {
 		return json.Marshal(n.addOwnIdentityToResponse(JoinResponse{Outcome: RetryLater, Reason: reason}))
 	}
-	if n.cfg.Idle {
+	if n.cfg.RefusesJoins {
 		return retryLater(n.cfg.Name + " ran alone and can't admit nodes")
 	}
 	if len(n.Members()) == 0 {
@@ -172,9 +172,9 @@ func (n *Node) handleJoinAsLeader(ctx context.Context, payload []byte) ([]byte, 
 // admitNode decides on a join request. If the sender is an acceptable new node, admitNode adds it as a non-voter.
 func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	resp := n.checkJoinRequest(req)
-	// The Vet callback may have its own reasons to reject a new node.
-	if resp.Outcome == noConflict && n.cfg.Vet != nil {
-		reason, err := n.cfg.Vet(ctx, req)
+	// The ValidateJoin callback may have its own reasons to reject a new node.
+	if resp.Outcome == noConflict && n.cfg.ValidateJoin != nil {
+		reason, err := n.cfg.ValidateJoin(ctx, req)
 		if err != nil {
 			return JoinResponse{}, err
 		}
@@ -248,7 +248,7 @@ func (n *Node) checkJoinFromExistingID(req JoinRequest, m Member) JoinResponse {
 	case req.ClusterID == "" && hasEmptyLog:
 		// The sender was cloned from the member before the member joined. It only needs an ID of its own.
 		resp := refuseJoin("node id %s belongs to %s at %s", req.ID, n.displayName(m.ID), m.Addr)
-		resp.NewID = true
+		resp.MayRetryWithNewID = true
 		return resp
 	default:
 		return refuseJoin("node id %s belongs to %s at %s: "+

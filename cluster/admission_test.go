@@ -18,7 +18,7 @@ func newJoinCluster(t *testing.T, ids ...string) (tc *testCluster, joined map[st
 	tc, joined = newTestCluster(t, ids...), map[string]bool{ids[0]: true}
 	tc.configure = func(id string, cfg *Config) {
 		cfg.Peers = nil
-		cfg.Wait = id != ids[0]
+		cfg.WaitForAdmission = id != ids[0]
 		if !joined[id] {
 			cfg.ClusterID = ""
 		}
@@ -177,7 +177,7 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) {
 			cfg.NameOf = func(id string) string { return "node-" + id }
-			cfg.Vet = func(_ context.Context, req JoinRequest) (string, error) {
+			cfg.ValidateJoin = func(_ context.Context, req JoinRequest) (string, error) {
 				if req.Name == "taken" {
 					return "the name is taken", nil
 				}
@@ -409,11 +409,11 @@ func TestOutdatedDetectsOlderCopy(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		knownIndex := map[string]uint64{"a": 1, "b": 1 << 20}
 		tc, _ := startThreeNodes(t, func(_ string, cfg *Config) {
-			cfg.LogOf = func(id string) uint64 { return knownIndex[id] }
+			cfg.KnownLastIndex = func(id string) uint64 { return knownIndex[id] }
 		})
 		defer tc.stopAll()
 		outdated := func(id string) string {
-			reason, _ := tc.nodes[id].Outdated(ctxCanceledAfter(time.Second))
+			reason, _ := tc.nodes[id].CheckOutdated(ctxCanceledAfter(time.Second))
 			return reason
 		}
 		if reason := outdated("a"); reason != "" {

@@ -124,7 +124,7 @@ func TestBarrierAfterSnapshotInstall(t *testing.T) {
 		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) {
 			cfg.Timings.SnapshotBytes = 2000
 			cfg.Timings.TrailingLogs = 5
-			cfg.Timings.Tick = time.Second
+			cfg.Timings.WatchdogTick = time.Second
 		})
 		defer tc.stopAll()
 		id := tc.anyFollower(leader)

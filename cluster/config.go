@@ -67,9 +67,9 @@ type Config struct {
 	Advertise string // host:port at which other nodes reach Listener
 	// Peers are the initial voters if the data directory is new. If empty, this node is the only voter.
 	Peers []Peer
-	// Wait keeps a node with a new data directory from starting a cluster of its own. The node then has no Raft
-	// configuration until it is admitted to a cluster (see [Node.RequestJoin]).
-	Wait bool
+	// WaitForAdmission keeps a node with a new data directory from starting a cluster of its own. The node then has no
+	// Raft configuration until it is admitted to a cluster (see [Node.RequestJoin]).
+	WaitForAdmission bool
 	// TLS secures connections between nodes. If nil, node IDs are not verified, which is only for tests.
 	TLS *keys.NodeTLS
 
@@ -81,28 +81,28 @@ type Config struct {
 	PeerHandler func(ctx context.Context, kind byte, payload []byte) ([]byte, error)
 
 	// SnapshotDue lets the application request a snapshot before Timings.SnapshotBytes is reached. It is called every
-	// Timings.Tick with the time since the last snapshot, not counting snapshots that Raft takes on its own. It may be
-	// nil.
+	// Timings.WatchdogTick with the time since the last snapshot, not counting snapshots that Raft takes on its own. It
+	// may be nil.
 	SnapshotDue func(since time.Duration) bool
 
-	// Vet validates a node before the leader admits it. A non-empty reason rejects the node. Calls are never
+	// ValidateJoin validates a node before the leader admits it. A non-empty reason rejects the node. Calls are never
 	// concurrent. It may be nil.
-	Vet func(ctx context.Context, req JoinRequest) (reason string, err error)
-	// LogOf returns the highest log index that the given member is known to have stored, or 0 if that is unknown. A
-	// member with a shorter log has lost entries (see [Node.Outdated]). LogOf may be nil.
-	LogOf func(id string) uint64
-	// Elsewhere returns addresses at which members may be found, in addition to those in the Raft configuration. It may
-	// be nil.
-	Elsewhere func() []string
-	// Met is called when this node receives a JoinRequest from a node that has the same cluster key but belongs to
-	// another cluster. It may be nil.
-	Met func(req JoinRequest)
-	// Idle marks a node that runs alone while it waits to join other nodes. It admits no members, and its presence
-	// does not keep other nodes from forming a new cluster.
-	Idle bool
-	// Program describes this node's binary. It is sent in join requests for the leader's Vet function, which defines
-	// its encoding.
-	Program []byte
+	ValidateJoin func(ctx context.Context, req JoinRequest) (reason string, err error)
+	// KnownLastIndex returns the highest log index that the given member is known to have stored, or 0 if that is
+	// unknown. A member with a shorter log has lost entries (see [Node.CheckOutdated]). KnownLastIndex may be nil.
+	KnownLastIndex func(id string) uint64
+	// AlternateAddresses returns addresses at which members may be found, in addition to those in the Raft
+	// configuration. It may be nil.
+	AlternateAddresses func() []string
+	// OnDuplicateCluster is called when this node receives a JoinRequest from a node that has the same cluster key but
+	// belongs to another cluster. It may be nil.
+	OnDuplicateCluster func(req JoinRequest)
+	// RefusesJoins marks a node that runs alone while it waits to join other nodes. It admits no members, and its
+	// presence does not keep other nodes from forming a new cluster.
+	RefusesJoins bool
+	// VersionInfo describes this node's binary. It is sent in join requests for the leader's ValidateJoin function,
+	// which defines its encoding.
+	VersionInfo []byte
 	// NameOf returns a member's name for use in messages, or "" if the name is unknown. It may be nil.
 	NameOf func(id string) string
 
@@ -118,8 +118,8 @@ type Config struct {
 // Timings holds the timeouts and limits of a node. Tests shorten them, and operators may change them. A zero field
 // selects its default.
 type Timings struct {
-	// Slow multiplies the default Heartbeat, Election and Lease, for slow networks. The default is 1.
-	Slow int
+	// Multiplier multiplies the default Heartbeat, Election and Lease, for slow networks. The default is 1.
+	Multiplier int
 	// Heartbeat is how long a follower waits for the leader before it starts an election. The default is 400 ms.
 	Heartbeat time.Duration
 	// Election is Raft's election timeout. It defaults to Heartbeat.
@@ -133,8 +133,8 @@ type Timings struct {
 	// Linger is how long the leader collects commands for the next entry while it is still committing the previous one.
 	// The default is 1 ms.
 	Linger time.Duration
-	// Tick is the interval between the watchdog's checks. The default is 1 s.
-	Tick time.Duration
+	// WatchdogTick is the interval between the watchdog's checks. The default is 1 s.
+	WatchdogTick time.Duration
 	// StallTicks is the number of watchdog ticks without progress after which the node fails. The default is 10.
 	StallTicks int
 	// SnapshotBytes is how many bytes of entries must be applied to trigger a snapshot. The default is 32 MiB, or half
@@ -154,8 +154,8 @@ type Timings struct {
 
 // withDefaults returns t with its zero fields set to their defaults.
 func (t Timings) withDefaults() Timings {
-	t.Slow = max(t.Slow, 1)
-	t.Heartbeat = cmp.Or(t.Heartbeat, time.Duration(t.Slow)*400*time.Millisecond)
+	t.Multiplier = max(t.Multiplier, 1)
+	t.Heartbeat = cmp.Or(t.Heartbeat, time.Duration(t.Multiplier)*400*time.Millisecond)
 	t.Election = cmp.Or(t.Election, t.Heartbeat)
 	// Raft does not allow a lease longer than Heartbeat. With a shorter one, a round trip of 100 ms occasionally makes
 	// the leader step down.
@@ -163,7 +163,7 @@ func (t Timings) withDefaults() Timings {
 	t.RPC = cmp.Or(t.RPC, 5*time.Second)
 	t.Handshake = cmp.Or(t.Handshake, 5*time.Second)
 	t.Linger = cmp.Or(t.Linger, time.Millisecond)
-	t.Tick = cmp.Or(t.Tick, time.Second)
+	t.WatchdogTick = cmp.Or(t.WatchdogTick, time.Second)
 	t.StallTicks = cmp.Or(t.StallTicks, 10)
 	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, defaultSnapshotBytes)
 	t.SnapshotEvery = cmp.Or(t.SnapshotEvery, 2*time.Minute)

@@ -66,7 +66,7 @@ func TestFirstFailoverIsFastDespiteShortage(t *testing.T) {
 
 func TestBusyLeaderStepsDownBeforeWatchdogEndsIt(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
-		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Slow = 10 })
+		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Multiplier = 10 })
 		defer tc.stopAll()
 		tc.reportShortage(leader)
 

@@ -30,11 +30,11 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	knownAddr := n.addressBook.resolve(req.ID, configuredAddr)
 
 	// Tell the sender which address this node has for it, and how far this node's log goes.
-	resp.At = knownAddr
+	resp.KnownAddr = knownAddr
 	resp.Last = n.raft.LastIndex()
 	resp.LastTerm = n.lastLogTerm()
 	resp.Commit = n.knownCommitIndex()
-	if req.Insist {
+	if req.ForceAddress {
 		// An operator has forced the sender's move. That decision also covers this node, which may have moved with it.
 		n.addrState.forced.Store(true)
 	}
@@ -50,12 +50,12 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 
 	// If another process responds at the known address, one of the two is a copy. The sender is rejected, unless it is
 	// at the configured address and the other process has not had its own address confirmed.
-	otherIsUnconfirmed := atKnownAddr.Silent
+	otherIsUnconfirmed := atKnownAddr.RaftBlocked
 	senderTakesPrecedence := otherIsUnconfirmed && req.Addr == configuredAddr
 
 	switch {
 	case senderIsAtKnownAddr:
-		resp.Place = AddressKnown
+		resp.AddressStatus = AddressUnchanged
 		if senderIsAtNewAddr { // the new address is an alias of the known one
 			n.acceptMemberAddressChange(req, resp)
 		}
@@ -66,11 +66,11 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 			n.displayName(req.ID), knownAddr)
 	case !senderIsAtNewAddr:
 		resp.Reason = fmt.Sprintf("%s can't reach it at %s", n.cfg.Name, req.Addr)
-	case req.Settle: // the sender has moved, and asks this node to save its new address
-		resp.Place = AddressConfirmed
+	case req.SaveAddress: // the sender has moved, and asks this node to save its new address
+		resp.AddressStatus = AddressConfirmed
 		n.acceptMemberAddressChange(req, resp)
 	default: // the sender has moved, and asks only for a check
-		resp.Place = AddressFree // approved, but not saved
+		resp.AddressStatus = AddressApproved // approved, but not saved
 	}
 }
 
@@ -78,10 +78,10 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 // response into a rejection that includes the error.
 func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
 	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
-		resp.Place, resp.Reason = "", err.Error()
+		resp.AddressStatus, resp.Reason = "", err.Error()
 		return
 	}
-	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.At, "addr", req.Addr)
+	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.KnownAddr, "addr", req.Addr)
 }
 
 // findDuplicateNodeAddr looks for a second process that has the same node ID as the sender of req. It returns that
@@ -103,7 +103,7 @@ func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) strin
 func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp JoinResponse, responded bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.identifyNodeTimeout())
 	defer cancel()
-	query := JoinRequest{Returns: true} // only asks the node to identify itself, and does not ask to join
+	query := JoinRequest{IsQuery: true} // only asks the node to identify itself, and does not ask to join
 	resp, err := n.sendJoinRequest(ctx, wantID, addr, query)
 	return resp, err == nil
 }

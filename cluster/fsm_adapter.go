@@ -23,9 +23,9 @@ type StateMachine interface {
 	// AppliedIndex returns the index of the last applied entry. It shows which entries a restored snapshot includes, so
 	// that a Barrier call after a restore need not wait for the next entry.
 	AppliedIndex() uint64
-	// Worked returns a counter that increases as long as the state machine makes progress. It keeps the watchdog from
+	// Progress returns a counter that increases as long as the state machine makes progress. It keeps the watchdog from
 	// mistaking a slow entry for a hang.
-	Worked() uint64
+	Progress() uint64
 	// SnapshotSize returns the size of the last snapshot in bytes. The node takes snapshots less often as they grow.
 	SnapshotSize() int64
 }
@@ -171,7 +171,7 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 // value in *lastCount for the next call.
 func (a *fsmAdapter) madeProgress(lastCount *uint64) bool {
 	before := *lastCount
-	*lastCount = a.inner.Worked()
+	*lastCount = a.inner.Progress()
 	return *lastCount != before
 }
 

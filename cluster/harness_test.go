@@ -96,7 +96,7 @@ func (f *testFSM) AppliedIndex() uint64 {
 	return f.Index
 }
 
-func (f *testFSM) Worked() uint64 { return f.worked.Load() }
+func (f *testFSM) Progress() uint64 { return f.worked.Load() }
 
 func (f *testFSM) lines() []string {
 	f.mu.Lock()

@@ -19,28 +19,30 @@ import (
 
 // JoinRequest asks a member to admit the sender to the cluster.
 //
-// If the Returns field is set, the request is only a query: the member identifies itself and checks the sender's log. A
-// query can also ask the member to check the sender's address (the Where field) and to save it (the Settle field).
+// If the IsQuery field is set, the request is only a query: the member identifies itself and checks the sender's log. A
+// query can also ask the member to check the sender's address (the CheckAddress field) and to save it (the SaveAddress
+// field).
 type JoinRequest struct {
-	ID, Name  string
-	Addr      string // host:port at which other nodes reach the sender
-	ClusterID string // cluster that owns the sender's data directory; empty if none yet
-	LastIndex uint64 // last index of the sender's log
-	LastTerm  uint64 `json:",omitempty"` // the term of that entry
-	Program   []byte // the sender's Config.Program
-	// Returns marks the request as a query. The receiver identifies itself and checks whether the sender's log has lost
-	// entries (see [Node.Outdated]), but does not admit the sender.
-	Returns bool `json:",omitempty"`
+	ID, Name    string
+	Addr        string // host:port at which other nodes reach the sender
+	ClusterID   string // cluster that owns the sender's data directory; empty if none yet
+	LastIndex   uint64 // last index of the sender's log
+	LastTerm    uint64 `json:",omitempty"` // the term of that entry
+	VersionInfo []byte `json:"Program"`    // the sender's Config.VersionInfo
+	// IsQuery marks the request as a query. The receiver identifies itself and checks whether the sender's log has lost
+	// entries (see [Node.CheckOutdated]), but does not admit the sender.
+	IsQuery bool `json:"Returns,omitempty"`
 
-	// Instance identifies the sender's process. See [Node.Instance].
+	// Instance identifies the sender's process. See [Node.InstanceID].
 	Instance string `json:",omitempty"`
-	// Where asks the receiver of a query to check whether the sender has moved or is a copy of a running member (see
-	// address_change.go).
-	Where bool `json:",omitempty"`
-	// Settle asks the receiver to save the sender's new address if the check succeeds. It requires the Where field.
-	Settle bool `json:",omitempty"`
-	// Insist is set if an operator has declared that no other node uses the sender's ID.
-	Insist bool `json:",omitempty"`
+	// CheckAddress asks the receiver of a query to check whether the sender has moved or is a copy of a running member
+	// (see address_change.go).
+	CheckAddress bool `json:"Where,omitempty"`
+	// SaveAddress asks the receiver to save the sender's new address if the check succeeds. It requires the
+	// CheckAddress field.
+	SaveAddress bool `json:"Settle,omitempty"`
+	// ForceAddress is set if an operator has declared that no other node uses the sender's ID.
+	ForceAddress bool `json:"Insist,omitempty"`
 }
 
 // JoinOutcome is the result of a JoinRequest.
@@ -56,7 +58,7 @@ const (
 	Removed JoinOutcome = "removed"
 	// RetryLater means that no leader was available to decide on a join request. The sender should try again.
 	RetryLater JoinOutcome = "later"
-	// Outdated means that the sender of a join request has lost log entries that it once had. See [Node.Outdated].
+	// Outdated means that the sender of a join request has lost log entries that it once had. See [Node.CheckOutdated].
 	Outdated JoinOutcome = "outdated"
 	// Copied means that another process is already running with the same node ID as the sender of a join request.
 	Copied JoinOutcome = "copied"
@@ -64,25 +66,25 @@ const (
 
 // JoinResponse is the response to a JoinRequest.
 type JoinResponse struct {
-	Outcome   JoinOutcome
-	ClusterID string // the responder's cluster; empty if it has none
-	Reason    string // human-readable explanation; empty if admitted
-	NewID     bool   `json:",omitempty"` // the rejected node may retry with a new ID
+	Outcome           JoinOutcome
+	ClusterID         string // the responder's cluster; empty if it has none
+	Reason            string // human-readable explanation; empty if admitted
+	MayRetryWithNewID bool   `json:"NewID,omitempty"` // the rejected node may retry with a new ID
 
 	// ID, Name and Instance identify the responding node and its process.
 	ID, Name, Instance string `json:",omitempty"`
-	// Silent is set if the responder has blocked its Raft traffic, because its own address is not confirmed.
-	Silent bool `json:",omitempty"`
-	// Idle is set if the responder runs alone and admits no members (see Config.Idle).
-	Idle bool `json:",omitempty"`
+	// RaftBlocked is set if the responder has blocked its Raft traffic, because its own address is not confirmed.
+	RaftBlocked bool `json:"Silent,omitempty"`
+	// RefusesJoins is set if the responder runs alone and admits no members (see Config.RefusesJoins).
+	RefusesJoins bool `json:"Idle,omitempty"`
 
-	// The next five fields answer a request for an address check (JoinRequest.Where).
+	// The next five fields answer a request for an address check (JoinRequest.CheckAddress).
 
-	// Place is the result of checking the sender's address. It is empty if the address was not approved.
-	Place AddressStatus `json:",omitempty"`
-	// At is the address that the responder has for the sender. If the outcome is Outdated, it is the address of another
-	// process with the sender's ID, if there is one.
-	At string `json:",omitempty"`
+	// AddressStatus is the result of checking the sender's address. It is empty if the address was not approved.
+	AddressStatus AddressStatus `json:"Place,omitempty"`
+	// KnownAddr is the address that the responder has for the sender. If the outcome is CheckOutdated, it is the
+	// address of another process with the sender's ID, if there is one.
+	KnownAddr string `json:"At,omitempty"`
 	// Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
 	Last, LastTerm, Commit uint64 `json:",omitempty"`
 
@@ -99,7 +101,7 @@ type JoinResponse struct {
 }
 
 // approvesAddress reports whether r, the response to an address check, approves the sender's address.
-func (r JoinResponse) approvesAddress() bool { return r.Place != "" }
+func (r JoinResponse) approvesAddress() bool { return r.AddressStatus != "" }
 
 // joinTimeout limits one join request, including the time to forward it to the leader.
 const joinTimeout = 10 * time.Second
@@ -122,27 +124,28 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, erro
 	return resp, err
 }
 
-// Who returns the identity and cluster of the node at addr. It has no effect on the membership.
-func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
-	query := JoinRequest{Returns: true}
+// Identify returns the identity and cluster of the node at addr. It has no effect on the membership.
+func (n *Node) Identify(ctx context.Context, addr string) (JoinResponse, error) {
+	query := JoinRequest{IsQuery: true}
 	return n.sendJoinRequest(ctx, anyNodeID, addr, query)
 }
 
-// Outdated returns the reason and address from [Node.CheckReturn] if the outcome is Outdated, and otherwise "".
-func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
-	if resp := n.CheckReturn(ctx); resp.Outcome == Outdated {
-		return resp.Reason, resp.At
+// CheckOutdated returns the reason and address from [Node.CheckRejoin] if the outcome is CheckOutdated, and otherwise
+// "".
+func (n *Node) CheckOutdated(ctx context.Context) (reason, originalAddr string) {
+	if resp := n.CheckRejoin(ctx); resp.Outcome == Outdated {
+		return resp.Reason, resp.KnownAddr
 	}
 	return "", ""
 }
 
-// CheckReturn asks the other members whether this node must stay out. Call it before Run. It returns an objection that
+// CheckRejoin asks the other members whether this node must stay out. Call it before Run. It returns an objection that
 // arrives before ctx ends, or else the zero value:
 //
-//   - The outcome Outdated means that the data directory is an old copy, which has lost acknowledged entries.
+//   - The outcome CheckOutdated means that the data directory is an old copy, which has lost acknowledged entries.
 //   - Recovered means that a member was recovered without this node. A node of a running majority ignores that,
 //     because the recovery may have been the mistake.
-func (n *Node) CheckReturn(ctx context.Context) JoinResponse {
+func (n *Node) CheckRejoin(ctx context.Context) JoinResponse {
 	// A node at a new address gets the same check when it asks the voters to confirm that address.
 	if !n.isOwnAddressConfirmed() {
 		return JoinResponse{}
@@ -152,7 +155,7 @@ func (n *Node) CheckReturn(ctx context.Context) JoinResponse {
 	var running atomic.Int32
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
 	ask := func(ctx context.Context, m Member) (resp JoinResponse, isOutdated bool) {
-		resp, _ = n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true}) // silence is no objection
+		resp, _ = n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{IsQuery: true}) // silence is no objection
 		if resp.Recovered {
 			recovered.Store(&resp)
 		} else if resp.HadLeader && m.Voter {
@@ -168,7 +171,7 @@ func (n *Node) CheckReturn(ctx context.Context) JoinResponse {
 	return resp
 }
 
-// IsFork reports whether the answer to [Node.Who] comes from a part of this cluster that has a leader of its own.
+// IsFork reports whether the answer to [Node.Identify] comes from a part of this cluster that has a leader of its own.
 func (n *Node) IsFork(resp JoinResponse) bool {
 	leader := n.leaderInContact()
 	hasTwoLeaders := resp.ClusterID == n.cfg.ClusterID && leader != "" && resp.Leader != "" && resp.Leader != leader
@@ -206,7 +209,7 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	req.Instance = n.addrState.instance
 	req.LastIndex = n.raft.LastIndex()
 	req.LastTerm = n.lastLogTerm()
-	req.Program = n.cfg.Program
+	req.VersionInfo = n.cfg.VersionInfo
 	return n.port.sendJoinRequest(ctx, wantID, addr, req)
 }
 

@@ -89,16 +89,18 @@ func (h *electionHistory) countRecent() int {
 
 // LinkStats describes the network latency between nodes and the stability of leadership.
 type LinkStats struct {
-	// Slow is the factor by which this node's timeouts are extended for a slow network (Timings.Slow).
-	Slow int
-	// Trips holds the median of the last few round trips to each other voter, by ID.
-	Trips map[string]time.Duration
+	// TimeoutMultiplier is the factor by which this node's timeouts are extended for a slow network
+	// (Timings.Multiplier).
+	TimeoutMultiplier int
+	// RoundTrips holds the median of the last few round trips to each other voter, by ID.
+	RoundTrips map[string]time.Duration
 	// Elections is the number of leaders elected in the last ten minutes, up to 100.
 	Elections int
 	// Behind is true unless this node has lately confirmed that it keeps up with the leader's log.
 	Behind bool
-	// Unreached lists the IDs of the voters that don't answer this node reliably, or don't accept its connections.
-	Unreached []string
+	// UnreachedVoters lists the IDs of the voters that don't answer this node reliably, or don't accept its
+	// connections.
+	UnreachedVoters []string
 	// WriteTime is the median duration of this node's last few writes of log entries or votes.
 	WriteTime time.Duration
 }
@@ -116,11 +118,11 @@ func (n *Node) LinkStats() LinkStats {
 		}
 	}
 	return LinkStats{
-		Behind:    n.isBehind(),
-		Unreached: unreached,
-		WriteTime: n.store.medianWriteTime(),
-		Slow:      n.cfg.Timings.Slow,
-		Trips:     trips,
-		Elections: n.elections.countRecent(),
+		Behind:            n.isBehind(),
+		UnreachedVoters:   unreached,
+		WriteTime:         n.store.medianWriteTime(),
+		TimeoutMultiplier: n.cfg.Timings.Multiplier,
+		RoundTrips:        trips,
+		Elections:         n.elections.countRecent(),
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Leadership is stable with round trips of 100 ms by default, and with longer ones if Timings.Slow is increased.
+// Leadership is stable with round trips of 100 ms by default, and with longer ones if Timings.Multiplier is increased.
 // LinkStats must report the round-trip times and any extra elections.
 func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -19,7 +19,7 @@ func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
-				tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Slow = tt.slow })
+				tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Multiplier = tt.slow })
 				defer tc.stopAll()
 				defer tc.net.HealAll()
 				for _, from := range tc.ids {
@@ -36,7 +36,7 @@ func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 				for _, id := range tc.ids {
 					stats := tc.nodes[id].LinkStats()
 					maxElections = max(maxElections, stats.Elections)
-					for _, rtt := range stats.Trips {
+					for _, rtt := range stats.RoundTrips {
 						maxRTT = max(maxRTT, rtt)
 					}
 				}

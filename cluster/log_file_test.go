@@ -23,7 +23,8 @@ func TestWriteFailsOnceLogFileIsLost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, raftLogFileName)
-			node, _, err := openDiskNode(t, dir, func(cfg *Config) { cfg.Wait = true }) // so Raft writes nothing
+			// With these settings, Raft writes nothing.
+			node, _, err := openDiskNode(t, dir, func(cfg *Config) { cfg.WaitForAdmission = true })
 			if err != nil {
 				t.Fatal(err)
 			}

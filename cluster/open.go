@@ -240,11 +240,12 @@ func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotS
 }
 
 // newRaft creates the Raft instance. If the stores are empty, it first bootstraps a new cluster with the initial
-// configuration. It skips that step if Config.Wait is set, because the node will then join an existing cluster.
+// configuration. It skips that step if Config.WaitForAdmission is set, because the node will then join an existing
+// cluster.
 func (n *Node) newRaft(raftConf *raft.Config, initial raft.Configuration, snapshots *gaplessSnapshotStore) error {
 	// Some of the store's methods call runtime.Goexit when they fail, which must not end the caller's goroutine.
 	return n.store.runInOwnGoroutine(func() (err error) {
-		if snapshots.isEmpty() && !n.cfg.Wait {
+		if snapshots.isEmpty() && !n.cfg.WaitForAdmission {
 			err = n.store.bootstrap(initial)
 		}
 		if err == nil {

@@ -112,7 +112,7 @@ func (n *Node) adjustRaftConfig(slowestWrite time.Duration) {
 	conf.SnapshotThreshold = n.snapshotThreshold()
 	lease := n.cfg.Timings.Lease
 	if isShort { // a leader without a majority must still step down before its watchdog ends it
-		stallLimit := n.cfg.Timings.Tick * time.Duration(n.cfg.Timings.StallTicks)
+		stallLimit := n.cfg.Timings.WatchdogTick * time.Duration(n.cfg.Timings.StallTicks)
 		lease = max(lease, min(2*busyTimeoutFactor*lease, stallLimit/2))
 	}
 	n.reloadRaftConfig(conf, lease)

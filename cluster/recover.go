@@ -29,23 +29,23 @@ const recoveryTermIncrement = 1 << 20
 // ErrNothingToRecover means that a data directory contains no Raft state.
 var ErrNothingToRecover = errors.New("there is no raft state")
 
-// Lost describes a cluster that has lost its majority: its members and the end of its Raft log. The information comes
-// from the data directory of one stopped node.
-type Lost struct {
-	Members   []Member // from the latest configuration in the log, committed or not
-	LastIndex uint64
-	LastTerm  uint64
-	LastTime  time.Time // when the last entry was written; zero if unknown
-	Alone     bool      // whether this node is already the only member
-	// Damage is the reason why the node can't start, if its files are damaged. The log then ends before the damage.
-	Damage error
+// DataDirInfo describes a cluster that has lost its majority: its members and the end of its Raft log. The information
+// comes from the data directory of one stopped node.
+type DataDirInfo struct {
+	Members      []Member // from the latest configuration in the log, committed or not
+	LastIndex    uint64
+	LastTerm     uint64
+	LastTime     time.Time // when the last entry was written; zero if unknown
+	IsOnlyMember bool      // whether this node is already the only member
+	// DamageErr is the reason why the node can't start, if its files are damaged. The log then ends before the damage.
+	DamageErr error
 
 	snapshotIndex uint64 // the last entry that the newest snapshot includes
 }
 
 // CheckErasable returns an error unless index is 0, or the commands from that entry on can be erased.
-func (l Lost) CheckErasable(index uint64) error {
-	if index != 0 && (index <= l.snapshotIndex || (index > l.LastIndex && l.Damage == nil)) {
+func (l DataDirInfo) CheckErasable(index uint64) error {
+	if index != 0 && (index <= l.snapshotIndex || (index > l.LastIndex && l.DamageErr == nil)) {
 		return fmt.Errorf("entry %d is not among entries %d to %d, which follow this node's last snapshot",
 			index, l.snapshotIndex+1, l.LastIndex)
 	}
@@ -54,10 +54,10 @@ func (l Lost) CheckErasable(index uint64) error {
 
 // InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the
 // directory, and ErrNothingToRecover if the directory has no Raft state.
-func InspectDataDir(dir, id string) (Lost, error) {
+func InspectDataDir(dir, id string) (DataDirInfo, error) {
 	stores, err := openStoppedNodeStores(dir)
 	if err != nil {
-		return Lost{}, err
+		return DataDirInfo{}, err
 	}
 	info, _, err := stores.readMembersAndLogEnd(id)
 	return info, errors.Join(err, stores.close())
@@ -71,7 +71,7 @@ func FindMemberWithLeader(ctx context.Context, cfg Config, members []Member) (re
 		conns: map[*trackedConn]bool{},
 	}
 	// The log's end is given so that no member takes the sender for an outdated copy, or for a second cluster.
-	query := JoinRequest{ID: cfg.ID, Addr: cfg.ID, ClusterID: cfg.ClusterID, LastIndex: math.MaxUint64, Returns: true}
+	query := JoinRequest{ID: cfg.ID, Addr: cfg.ID, ClusterID: cfg.ClusterID, LastIndex: math.MaxUint64, IsQuery: true}
 	voters := len(slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Voter }))
 	var running atomic.Int32
 	return firstSuccessfulResponse(ctx, members, func(ctx context.Context, m Member) (resp JoinResponse, ok bool) {
@@ -88,23 +88,23 @@ func FindMemberWithLeader(ctx context.Context, cfg Config, members []Member) (re
 //
 // Recover appends a single log entry, so a crash leaves either the old state or the new one. Calling Recover again has
 // no effect.
-func Recover(dir, id string) (Lost, error) { return RecoverBefore(dir, id, 0) }
+func Recover(dir, id string) (DataDirInfo, error) { return RecoverBefore(dir, id, 0) }
 
 // RecoverBefore is like Recover, but also erases the commands from the entry with the given index on, in the same
 // write. Use it if the state machine can't apply that entry. The index 0 erases nothing.
-func RecoverBefore(dir, id string, index uint64) (Lost, error) {
+func RecoverBefore(dir, id string, index uint64) (DataDirInfo, error) {
 	stores, err := openStoppedNodeStores(dir)
 	if err != nil {
-		return Lost{}, err
+		return DataDirInfo{}, err
 	}
 	info, self, err := stores.readMembersAndLogEnd(id)
 	if err == nil {
 		err = info.CheckErasable(index)
 	}
-	if err == nil && (!info.Alone || index != 0 || info.Damage != nil) {
+	if err == nil && (!info.IsOnlyMember || index != 0 || info.DamageErr != nil) {
 		err = stores.makeSoleVoter(info, self, index)
 	}
-	if err == nil && info.Damage != nil {
+	if err == nil && info.DamageErr != nil {
 		err = stores.replaceDamagedLog(dir)
 	}
 	if err == nil {
@@ -186,13 +186,13 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 
 // readMembersAndLogEnd reads a stopped node's stores. It returns the cluster's members, and the index and term of the
 // last log entry. The id argument is the node's own ID, and self is that node's entry in the latest Raft configuration.
-func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, self raft.Server, err error) {
+func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info DataDirInfo, self raft.Server, err error) {
 	// Start from the newest usable snapshot, if there is one.
 	usable, err := stores.snapshots.List()
 	if err != nil {
 		return info, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	info.Damage = stores.damage
+	info.DamageErr = stores.damage
 	// If nothing is left, the node continues alone with an empty state. Its ID serves as a placeholder for its address.
 	conf := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
 	if len(usable) > 0 {
@@ -235,13 +235,13 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 	if self.ID == "" {
 		return info, self, fmt.Errorf("%w: node %s is not in the configuration of its own log", ErrStore, id)
 	}
-	info.Alone = len(info.Members) == 1 && info.Members[0].Voter
+	info.IsOnlyMember = len(info.Members) == 1 && info.Members[0].Voter
 	return info, self, nil
 }
 
 // makeSoleVoter increases the term, and then appends a Raft configuration in which this node is the only member.
 // Unless eraseFrom is 0, it also replaces the commands from that entry on with entries that do nothing.
-func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server, eraseFrom uint64) error {
+func (stores *stoppedNodeStores) makeSoleVoter(info DataDirInfo, self raft.Server, eraseFrom uint64) error {
 	var entries []*raft.Log
 	for index := eraseFrom; eraseFrom != 0 && index <= info.LastIndex; index++ {
 		var log raft.Log

@@ -100,7 +100,7 @@ type commitIndexSaver struct {
 	saved    uint64 // the index that was last written
 }
 
-// saveIfIdle saves the applied index if it has not changed since the previous call. Call it every Timings.Tick.
+// saveIfIdle saves the applied index if it has not changed since the previous call. Call it every Timings.WatchdogTick.
 // On a slow disk, a busy node applies nothing for long too, so the last write must also be a few write times ago.
 func (s *commitIndexSaver) saveIfIdle(n *Node) {
 	applied := n.fsmAdapter.appliedIndex()

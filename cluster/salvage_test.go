@@ -32,7 +32,7 @@ func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
 			} else if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
-			if info, err := InspectDataDir(dir, id); err != nil || info.Damage == nil || info.LastTime.IsZero() {
+			if info, err := InspectDataDir(dir, id); err != nil || info.DamageErr == nil || info.LastTime.IsZero() {
 				t.Fatalf("InspectDataDir = %+v, %v, want damage and a time", info, err)
 			}
 			if tt.old == "" && HasLog(dir) {

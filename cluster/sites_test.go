@@ -169,9 +169,9 @@ func TestFollowerThatCannotDialLeaderLosesContact(t *testing.T) {
 
 		age, _ := tc.nodes[follower].LeaderContact()
 		stats := tc.nodes[follower].LinkStats()
-		if age < maxStaleness || !slices.Equal(stats.Unreached, []string{leader}) {
+		if age < maxStaleness || !slices.Equal(stats.UnreachedVoters, []string{leader}) {
 			t.Errorf("the last contact is %v ago, and %q are unreached; want the leader %s",
-				age, stats.Unreached, leader)
+				age, stats.UnreachedVoters, leader)
 		}
 	})
 }
@@ -182,9 +182,9 @@ func TestVoterThatRefusesNewConnectionsIsUnreached(t *testing.T) {
 		tc, leader := startThreeNodes(t, nil)
 		defer tc.stopAll()
 		from, to := tc.otherIDs(leader)[0], tc.otherIDs(leader)[1]
-		isUnreached := func() bool { return slices.Equal(tc.nodes[from].LinkStats().Unreached, []string{to}) }
+		isUnreached := func() bool { return slices.Equal(tc.nodes[from].LinkStats().UnreachedVoters, []string{to}) }
 		time.Sleep(time.Minute)
-		if unreached := tc.nodes[from].LinkStats().Unreached; len(unreached) > 0 {
+		if unreached := tc.nodes[from].LinkStats().UnreachedVoters; len(unreached) > 0 {
 			t.Fatalf("%q are unreached before the fault", unreached)
 		}
 
@@ -211,7 +211,7 @@ func TestRoundTripIgnoresPauseOfOtherNode(t *testing.T) {
 
 		for range 100 {
 			time.Sleep(roundTrip)
-			if got := tc.nodes[watcher].LinkStats().Trips[paused]; got != roundTrip {
+			if got := tc.nodes[watcher].LinkStats().RoundTrips[paused]; got != roundTrip {
 				t.Fatalf("the round trip is %s, want %s", got, roundTrip)
 			}
 		}

@@ -19,7 +19,7 @@ const snapshotRetryDelay = 10 * time.Second
 // snapshotLoop takes a snapshot whenever one is due, until ctx ends. It also saves the commit index, so that the node
 // can replay the committed entries after a restart.
 func (n *Node) snapshotLoop(ctx context.Context) {
-	ticker := time.NewTicker(n.cfg.Timings.Tick)
+	ticker := time.NewTicker(n.cfg.Timings.WatchdogTick)
 	defer ticker.Stop()
 	lastAttempt := time.Now()
 	lastAttemptFailed := false

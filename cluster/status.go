@@ -10,7 +10,7 @@ import (
 type Status struct {
 	ID, Name, ClusterID string
 	State               string // leader, follower, candidate or shutdown
-	Serving             bool   // whether this node is running the leader's work
+	Leading             bool   // whether this node is running the leader's work
 	Term                uint64
 	LeaderID            string // empty if unknown
 	LeaderAddr          string
@@ -23,9 +23,9 @@ type Status struct {
 	// the leader's clock, or zero if that is unknown.
 	AsOf    time.Time
 	Members []Member
-	// Silent is empty on a healthy node. On a node whose address is not confirmed, it explains why Raft traffic is
-	// blocked (see address_change.go).
-	Silent string
+	// RaftBlockedReason is empty on a healthy node. On a node whose address is not confirmed, it explains why Raft
+	// traffic is blocked (see address_change.go).
+	RaftBlockedReason string
 	// Err is the error that made the node fail, if any.
 	Err error
 }
@@ -40,22 +40,22 @@ func (n *Node) Status() Status {
 	addr, leader := n.raft.LeaderWithID()
 	age, known := n.LeaderContact()
 	return Status{
-		ID:           n.cfg.ID,
-		Name:         n.cfg.Name,
-		ClusterID:    n.cfg.ClusterID,
-		State:        raftStateNames[n.raft.State()],
-		Serving:      n.leading.Load() != nil,
-		Term:         n.raft.CurrentTerm(),
-		LeaderID:     string(leader),
-		LeaderAddr:   string(addr),
-		LastIndex:    n.raft.LastIndex(),
-		CommitIndex:  n.raft.CommitIndex(),
-		AppliedIndex: n.fsmAdapter.appliedIndex(),
-		ContactAge:   age,
-		ContactKnown: known,
-		Members:      n.Members(),
-		Silent:       n.addrState.raftBlockedReason(),
-		AsOf:         n.fsmAdapter.lastAppliedEntryTime(),
-		Err:          n.fatalError(),
+		ID:                n.cfg.ID,
+		Name:              n.cfg.Name,
+		ClusterID:         n.cfg.ClusterID,
+		State:             raftStateNames[n.raft.State()],
+		Leading:           n.leading.Load() != nil,
+		Term:              n.raft.CurrentTerm(),
+		LeaderID:          string(leader),
+		LeaderAddr:        string(addr),
+		LastIndex:         n.raft.LastIndex(),
+		CommitIndex:       n.raft.CommitIndex(),
+		AppliedIndex:      n.fsmAdapter.appliedIndex(),
+		ContactAge:        age,
+		ContactKnown:      known,
+		Members:           n.Members(),
+		RaftBlockedReason: n.addrState.raftBlockedReason(),
+		AsOf:              n.fsmAdapter.lastAppliedEntryTime(),
+		Err:               n.fatalError(),
 	}
 }

@@ -78,7 +78,7 @@ func (n *Node) checkAfterFailedTransfer(successor Member, cause error) error {
 func (n *Node) handoverTimeout() time.Duration {
 	const roundTripsWithDial = 4
 	var slowest time.Duration
-	for _, roundTrip := range n.LinkStats().Trips {
+	for _, roundTrip := range n.LinkStats().RoundTrips {
 		slowest = max(slowest, roundTrip)
 	}
 	return n.cfg.Timings.Election + roundTripsWithDial*slowest

@@ -29,7 +29,7 @@ const yieldsBeforeStallRecheck = 32
 
 // watchdog monitors the node until ctx ends, and returns an error if the node stops making progress.
 func (n *Node) watchdog(ctx context.Context) error {
-	ticker := time.NewTicker(n.cfg.Timings.Tick)
+	ticker := time.NewTicker(n.cfg.Timings.WatchdogTick)
 	defer ticker.Stop()
 	var state watchdogState
 	for {
@@ -150,7 +150,7 @@ func (n *Node) reportStall(subject string, ticks stallCounter) error {
 	var stacks bytes.Buffer
 	const textFormat = 1
 	_ = pprof.Lookup("goroutine").WriteTo(&stacks, textFormat) // writing to a buffer can't fail
-	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, subject, time.Duration(ticks)*n.cfg.Timings.Tick)
+	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, subject, time.Duration(ticks)*n.cfg.Timings.WatchdogTick)
 	n.log.Error("node stalled", "err", err, "goroutines", stacks.String())
 	return err
 }

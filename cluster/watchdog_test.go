@@ -12,7 +12,7 @@ import (
 // treat that as a stall.
 func TestWatchdogToleratesBusyProcess(t *testing.T) {
 	node, _, err := openDiskNode(t, t.TempDir(), func(cfg *Config) {
-		cfg.Timings = Timings{Heartbeat: 30 * time.Second, Tick: 5 * time.Millisecond, StallTicks: 10}
+		cfg.Timings = Timings{Heartbeat: 30 * time.Second, WatchdogTick: 5 * time.Millisecond, StallTicks: 10}
 	})
 	if err != nil {
 		t.Fatal(err)

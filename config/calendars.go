@@ -72,7 +72,7 @@ func (l *loader) readCalendarMapping(r *mapReader, f yamlField) calendars {
 		// readCalendar looks up the calendar's key in a mapReader, which searches linearly. Keep that fast with a
 		// mapping that holds only this calendar.
 		single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
-		entryReader := newMapReader(&l.problemReport, single, path)
+		entryReader := newMapReader(&l.diagnosticReport, single, path)
 		out[entry.name] = l.readCalendar(entryReader, entry)
 	}
 	return out
@@ -187,7 +187,7 @@ const maxCalendarsInHint = 20
 // calendarHintSuffix returns the end of an error hint, such as ", or a calendar: holidays, freeze". The hint is about
 // an invalid item in a job's "except" list. The text argument is that item.
 func (s *scheduleReader) calendarHintSuffix(text string) string {
-	if suggestion := didYouMeanIfFewNames(s.mapReader.problemReport, text, s.calendars); suggestion != "" {
+	if suggestion := didYouMeanIfFewNames(s.mapReader.diagnosticReport, text, s.calendars); suggestion != "" {
 		return "; " + suggestion
 	}
 	if len(s.calendars) == 0 || len(s.calendars) > maxCalendarsInHint {

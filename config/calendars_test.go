@@ -36,7 +36,7 @@ func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
 	r := Parse([]File{
 		{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20261226", "DTSTART;VALUE=DATE:20990101"),
 	})
-	if !r.OK() || len(r.Problems) > 0 {
+	if !r.OK() || len(r.Diagnostics) > 0 {
 		t.Fatal(r)
 	}
 	s := cronexpr.CompileCached(&mustFindJob(t, r, "j").Schedule)
@@ -92,8 +92,9 @@ func TestInvalidCalendarRejectsItsJobs(t *testing.T) {
 	complete := newICalFile("DTSTART:20310501").Data
 	for _, data := range [][]byte{nil, []byte("<html>"), complete[:len(complete)/2]} {
 		r := Parse([]File{{"a.yaml", []byte(text)}, {"de.ics", data}})
-		if r.OK() || len(r.Problems) != 1 || r.Problems[0].File != "de.ics" || !slices.Equal(r.Refused, []string{"j"}) {
-			t.Errorf("%q: refused jobs = %v, want only j, with one error in de.ics: %s", data, r.Refused, r)
+		if r.OK() || len(r.Diagnostics) != 1 || r.Diagnostics[0].File != "de.ics" ||
+			!slices.Equal(r.InvalidJobs, []string{"j"}) {
+			t.Errorf("%q: refused jobs = %v, want only j, with one error in de.ics: %s", data, r.InvalidJobs, r)
 		}
 	}
 }
@@ -102,13 +103,13 @@ func TestLongCalendarIsPacked(t *testing.T) {
 	for rule, packed := range map[string]bool{"FREQ=WEEKLY;INTERVAL=2": true, "FREQ=WEEKLY;INTERVAL=2;COUNT=9": false} {
 		r := Parse([]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART:20980103\nRDATE:20970101\nRRULE:"+rule,
 			"DTSTART:20260109\nRRULE:"+rule)})
-		if len(r.Problems) > 0 {
+		if len(r.Diagnostics) > 0 {
 			t.Fatal(r)
 		}
 		schedule := &mustFindJob(t, r, "j").Schedule
-		if schedule.PackedDays != packed || len(schedule.Except) > 2000 {
+		if schedule.HasCompressedDays != packed || len(schedule.Except) > 2000 {
 			t.Errorf("%s: PackedDays = %v with %d bytes; wrong packing or over 2000 bytes",
-				rule, schedule.PackedDays, len(schedule.Except))
+				rule, schedule.HasCompressedDays, len(schedule.Except))
 		}
 		next, _ := cronexpr.CompileCached(schedule).Next(time.Date(2026, 1, 22, 12, 0, 0, 0, time.UTC))
 		if got := next.Format(time.DateOnly); got != "2026-01-24" {

@@ -40,7 +40,7 @@ func TestJobThatIsSwitchedOffMayKeepCatchUp(t *testing.T) {
 }
 
 func TestStopAfterFailuresHasEffectWithCatchUp(t *testing.T) {
-	if r := loadYAML(jobYAML("catch_up: 1h\nstop_after_failures: 1")); len(r.Problems) > 0 {
+	if r := loadYAML(jobYAML("catch_up: 1h\nstop_after_failures: 1")); len(r.Diagnostics) > 0 {
 		t.Errorf("problems = %s, want none", r)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // problemsAtPath returns the problems reported for the key at path, one per line.
 func problemsAtPath(r *Result, path string) string {
 	var all []string
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		if p.Path == path {
 			all = append(all, p.Level+": "+p.Message+" ("+p.Hint+")")
 		}
@@ -94,7 +94,7 @@ func TestCommandWarnsAboutContainerWithoutFailingStrictCheck(t *testing.T) {
 	if !strings.HasPrefix(got, "warning: the container of docker run can outlive a timeout") {
 		t.Errorf("problems = %q, want the warning about the container", got)
 	}
-	if slices.ContainsFunc(r.Problems, func(p model.Problem) bool { return p.Ignored }) {
+	if slices.ContainsFunc(r.Diagnostics, func(p model.Diagnostic) bool { return p.HasNoEffect }) {
 		t.Error("the warning would fail --strict")
 	}
 }

@@ -31,13 +31,13 @@ const (
 // yamlDecoder converts the parsed YAML nodes of one file to yamlValues, and reports invalid nodes.
 type yamlDecoder struct {
 	src        *sourceFile
-	rep        *problemReport
+	rep        *diagnosticReport
 	cache      map[*yaml.Node]yamlValueWithSize // an anchor is decoded once, however many aliases refer to it
 	inProgress map[*yaml.Node]bool              // the nodes being decoded, to detect an anchor that contains itself
 	mergedKeys int                              // the number of keys that merges have copied so far
 }
 
-func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
+func newYAMLDecoder(src *sourceFile, rep *diagnosticReport) *yamlDecoder {
 	return &yamlDecoder{
 		src:        src,
 		rep:        rep,

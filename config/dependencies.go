@@ -52,7 +52,8 @@ func (l *loader) checkDependencies(jobs []*model.Job) {
 // reportUndefinedDependency reports that a job's "after" or "after_failure" key names a job that doesn't exist.
 func (l *loader) reportUndefinedDependency(job, key, undefinedJob string) {
 	f, _ := l.jobsByName[job].val.field(key)
-	hint := cmp.Or(didYouMean(&l.problemReport, undefinedJob, l.jobsByName), "write the name of a job in these files")
+	hint := cmp.Or(didYouMean(&l.diagnosticReport, undefinedJob, l.jobsByName),
+		"write the name of a job in these files")
 	l.errorf(f.pos(), joinPath(job, key), hint, "there is no job %s", replaceUnprintable(undefinedJob))
 }
 

@@ -45,7 +45,7 @@ func TestLoadChecksDependencies(t *testing.T) {
 		}
 	}
 	j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b")
-	if j.Schedule.Written != "never" || j.After != "a" {
+	if j.Schedule.AsWritten != "never" || j.After != "a" {
 		t.Errorf("job = %+v, want schedule never and after a", j)
 	}
 }

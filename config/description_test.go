@@ -37,7 +37,7 @@ func TestDescriptionValues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			result := loadYAML(jobYAML(tt.keys))
 			var warnings string
-			for _, p := range result.Problems {
+			for _, p := range result.Diagnostics {
 				if p.Level == LevelError {
 					t.Fatalf("unexpected error: %s", p.Message)
 				}

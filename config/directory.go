@@ -23,7 +23,7 @@ const maxFileSize = 32 << 20
 // subdirectories, Emacs lock files or macOS metadata files.
 //
 // The returned problems include an error if dir is unreadable or has no YAML file.
-func ReadDir(dir string) ([]File, []model.Problem) {
+func ReadDir(dir string) ([]File, []model.Diagnostic) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		hint := "the active configuration stays"
@@ -31,11 +31,11 @@ func ReadDir(dir string) ([]File, []model.Problem) {
 			hint = "pass the directory instead: all its files are read together"
 		}
 		message := fmt.Sprintf("read directory: %v", stripPathFromError(err))
-		return nil, []model.Problem{{File: dir, Level: LevelError, Message: message, Hint: hint}}
+		return nil, []model.Diagnostic{{File: dir, Level: LevelError, Message: message, Hint: hint}}
 	}
 
 	var files []File
-	var problems []model.Problem
+	var problems []model.Diagnostic
 	for _, entry := range entries {
 		name := entry.Name()
 		if !isConfigFile(name) {
@@ -47,15 +47,15 @@ func ReadDir(dir string) ([]File, []model.Problem) {
 		data, err := readFile(filepath.Join(dir, name))
 		if err != nil {
 			message := fmt.Sprintf("read file: %v", stripPathFromError(err))
-			problems = append(problems, model.Problem{File: name, Level: LevelError, Message: message})
+			problems = append(problems, model.Diagnostic{File: name, Level: LevelError, Message: message})
 			continue
 		}
 		files = append(files, File{Name: name, Data: data})
 	}
 
 	hasYAMLFile := slices.ContainsFunc(files, func(f File) bool { return !isICalFileName(f.Name) })
-	if !hasYAMLFile && countProblemsAtLevel(problems, LevelError) == 0 {
-		problems = append(problems, model.Problem{
+	if !hasYAMLFile && countDiagnosticsAtLevel(problems, LevelError) == 0 {
+		problems = append(problems, model.Diagnostic{
 			File:    dir,
 			Level:   LevelError,
 			Message: "contains no *.yaml file",
@@ -77,21 +77,21 @@ func IsReadWithDirectory(path string) bool {
 	return isConfigFile(name) && len(Parse([]File{{Name: name, Data: data}}).UsedFiles) > 0
 }
 
-// LoadFile is like [Load] and [Result.CheckAlone], but reads only the YAML file at path, whatever its name.
+// LoadFile is like [Load] and [Result.CheckWithoutCluster], but reads only the YAML file at path, whatever its name.
 func LoadFile(path string) *Result {
 	data, err := readFile(path)
 	if err != nil {
-		problem := model.Problem{File: path, Level: LevelError, Message: stripPathFromError(err).Error()}
-		return new(parseCache).load(nil, []model.Problem{problem})
+		problem := model.Diagnostic{File: path, Level: LevelError, Message: stripPathFromError(err).Error()}
+		return new(parseCache).load(nil, []model.Diagnostic{problem})
 	}
 
-	result := Parse([]File{{Name: "jobs.yaml", Data: data}}).CheckAlone()
+	result := Parse([]File{{Name: "jobs.yaml", Data: data}}).CheckWithoutCluster()
 	if warning, found := wrongExtensionWarning(filepath.Base(path)); found {
 		warning.Level = LevelError // the file would be checked, but never run
-		result.AddProblem(warning)
+		result.AddDiagnostic(warning)
 	}
-	for i := range result.Problems {
-		result.Problems[i].File = path
+	for i := range result.Diagnostics {
+		result.Diagnostics[i].File = path
 	}
 	return result
 }
@@ -148,24 +148,24 @@ func stripPathFromError(err error) error {
 var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml|yam|ymal|yalm)(?:\.txt)?\s*$`)
 
 // wrongExtensionWarning returns a warning if a file's name has a mistaken extension.
-func wrongExtensionWarning(name string) (_ model.Problem, found bool) {
+func wrongExtensionWarning(name string) (_ model.Diagnostic, found bool) {
 	match := wrongExtensionPattern.FindStringSubmatch(name)
 	if match == nil {
-		return model.Problem{}, false
+		return model.Diagnostic{}, false
 	}
-	return model.Problem{
+	return model.Diagnostic{
 		File: name, Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
-		Hint: "rename it to " + match[1] + ".yaml", Ignored: true,
+		Hint: "rename it to " + match[1] + ".yaml", HasNoEffect: true,
 	}, true
 }
 
 // ignoredEntryWarning returns a warning if an entry of dir looks like configuration but is not read. Examples are a
 // file named jobs.yml, and a subdirectory that contains YAML files.
-func ignoredEntryWarning(dir string, entry os.DirEntry) (_ model.Problem, found bool) {
+func ignoredEntryWarning(dir string, entry os.DirEntry) (_ model.Diagnostic, found bool) {
 	if warning, found := wrongExtensionWarning(entry.Name()); found && !entry.IsDir() {
 		return warning, true
 	}
-	p := model.Problem{File: entry.Name(), Level: LevelWarning, Ignored: true}
+	p := model.Diagnostic{File: entry.Name(), Level: LevelWarning, HasNoEffect: true}
 
 	// Anything but a regular file may be a directory, or a symlink to one.
 	if entry.Type().IsRegular() {

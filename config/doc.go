@@ -11,7 +11,7 @@
 // YAML would convert it (3.10, yes, 0123). If YAML reads a number in a surprising way (010 is 8, 1:30 is 90), a warning
 // shows both interpretations.
 //
-// Loading does not stop at the first problem. It collects every problem as a [model.Problem] with the file, line,
+// Loading does not stop at the first problem. It collects every problem as a [model.Diagnostic] with the file, line,
 // column and a suggested fix. Messages and quoted source lines never contain values that may be secret, such as
 // environment variables and passwords. Some problems are errors only if they are new; see [Result.CheckAgainst].
 //

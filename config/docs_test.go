@@ -94,7 +94,7 @@ func defaultCell(v any) string {
 		return tableCell(units.FormatDuration(v))
 	case int64:
 		return tableCell(units.FormatSize(v))
-	case []string, []model.SaltAPI, model.SearchAccess, *model.OIDC, []model.Channel,
+	case []string, []model.SaltAPI, model.DestinationAuth, *model.OIDC, []model.Channel,
 		map[string]model.Resource:
 		return tableCell("")
 	default:
@@ -102,8 +102,8 @@ func defaultCell(v any) string {
 	}
 }
 
-// Every job key must appear in an example in the documentation. The exceptions are keys from the Python Saltpeter that
-// always cause a warning.
+// Every job key must appear in an example in the documentation. The exceptions are keys from the IsPythonDifference
+// Saltpeter that always cause a warning.
 func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
 	for _, name := range []string{
@@ -131,7 +131,7 @@ func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <<'END'\n(.*?)^END$")
 
 // The examples in the documentation must load without problems, except for references to jobs that an example does not
-// define, notes about templates, and differences from the Python Saltpeter.
+// define, notes about templates, and differences from the IsPythonDifference Saltpeter.
 func TestDocsExamplesLoadCleanly(t *testing.T) {
 	for name, minExamples := range map[string]int{
 		"local.md":         1,
@@ -159,9 +159,10 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 				continue
 			}
 			found++
-			for _, p := range loadYAML(example).Problems {
+			for _, p := range loadYAML(example).Diagnostics {
 				// The dates in the examples will eventually be in the past.
-				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "a template") &&
+				if !p.IsPythonDifference && !strings.Contains(p.Message, "no job") &&
+					!strings.Contains(p.Message, "a template") &&
 					!strings.Contains(p.Message, "no future dates") {
 					t.Errorf("%s: unexpected problem %v in\n%s", name, p, example)
 				}

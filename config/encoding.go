@@ -18,7 +18,7 @@ func DecodeText(data []byte) string {
 
 // checkUTF8 reports whether src is valid UTF-8, and adds an error to rep if not. It tolerates invalid bytes in comment
 // lines, and replaces them in src.
-func checkUTF8(src *sourceFile, rep *problemReport) bool {
+func checkUTF8(src *sourceFile, rep *diagnosticReport) bool {
 	for i, line := range src.lines {
 		if col := strings.IndexByte(line, 0); col >= 0 {
 			rep.errorf(sourcePosition{src: src, line: i + 1, col: col + 1, length: 1}, "", "save the file as UTF-8",

@@ -10,17 +10,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// Format renders problems as plain text for a terminal. Each problem shows its position and message, then the source
-// line with carets under the offending text, and a hint.
-func Format(problems []model.Problem) string {
+// FormatDiagnostics renders problems as plain text for a terminal. Each problem shows its position and message, then
+// the source line with carets under the offending text, and a hint.
+func FormatDiagnostics(problems []model.Diagnostic) string {
 	var b strings.Builder
 	for _, p := range problems {
-		formatProblem(&b, p)
+		formatDiagnostic(&b, p)
 	}
 	return b.String()
 }
 
-func formatProblem(b *strings.Builder, p model.Problem) {
+func formatDiagnostic(b *strings.Builder, p model.Diagnostic) {
 	hasSourceLine := p.Line != 0 && p.Source != ""
 	hasValidColumn := 1 <= p.Col && p.Col <= len(p.Source)+1
 	if !hasSourceLine || !hasValidColumn {
@@ -44,7 +44,7 @@ func formatProblem(b *strings.Builder, p model.Problem) {
 }
 
 // underlineWidth returns how many characters of the source line to underline for a problem.
-func underlineWidth(p model.Problem) int {
+func underlineWidth(p model.Diagnostic) int {
 	start := p.Col - 1
 	end := min(start+p.Len, len(p.Source))
 	return max(1, utf8.RuneCountInString(p.Source[start:end]))
@@ -93,4 +93,4 @@ func (r *Result) Summary() string {
 }
 
 // String returns all problems followed by the summary, as `spctl config check` prints them.
-func (r *Result) String() string { return Format(r.Problems) + r.Summary() + "\n" }
+func (r *Result) String() string { return FormatDiagnostics(r.Diagnostics) + r.Summary() + "\n" }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestFormat(t *testing.T) {
-	problems := []model.Problem{
+	problems := []model.Diagnostic{
 		{
 			File:    "db.yaml",
 			Line:    14,
@@ -42,7 +42,7 @@ c.yaml:1:1: error: steers �[31m the terminal
     1 | a: �[2J
       | ^^^^^^^
 `
-	if got := Format(problems); got != want {
+	if got := FormatDiagnostics(problems); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

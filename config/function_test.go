@@ -12,7 +12,7 @@ func functionJobYAML(keys string) string {
 func TestFunctionReplacesCommand(t *testing.T) {
 	const function = `state.apply app pillar='{"a": "b | c"}' --local`
 	r := loadYAML(functionJobYAML("function: >\n  " + function))
-	if len(r.Problems) > 0 || r.Jobs[0].Function != function || r.Jobs[0].Command != "salt-call "+function {
+	if len(r.Diagnostics) > 0 || r.Jobs[0].Function != function || r.Jobs[0].Command != "salt-call "+function {
 		t.Errorf("got the jobs %+v and the problems %s, want one job with the function", r.Jobs, r)
 	}
 }
@@ -74,7 +74,7 @@ func TestMistypedStateFunction(t *testing.T) {
 		"state.running": "", "status.time": "", "test.ping": "", "saltutil.sync_all": "",
 	} {
 		r := loadYAML(functionJobYAML("function: " + function))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") || !strings.Contains(r.String(), want) {
+		if !r.OK() || (len(r.Diagnostics) > 0) != (want != "") || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: problems = %s, want the suggestion %q", function, r, want)
 		}
 	}
@@ -84,7 +84,7 @@ func TestFunctionWithKnownVariablesHasNoWarning(t *testing.T) {
 	r := loadYAML(functionJobYAML("function: state.apply \"$A\" \"$B\" \"$SP_JOB_NAME\" p=\"['$A']\" ${C:-x}\n" +
 		"parameters: {A: '[a-z]+'}\nenv: {B: b}"))
 
-	if len(r.Problems) > 0 {
+	if len(r.Diagnostics) > 0 {
 		t.Errorf("problems = %s, want none", r)
 	}
 }

@@ -29,7 +29,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add([]byte("a: [\n  *\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := new(parseCache).load([]File{{"x.yaml", data}}, nil)
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			if p.Message == "" || p.Level == "" || (p.Source != "" && (p.Col < 1 || p.Col > len(p.Source)+1)) {
 				t.Errorf("problem = %+v, want a message, a level and a column within its line", p)
 			}
@@ -53,8 +53,8 @@ func assertValidJob(t *testing.T, j *model.Job) {
 		t.Error(err)
 	}
 	b, err := j.Encode()
-	if err != nil || !json.Valid(j.Written) {
-		t.Errorf("job %s: err = %v, Written = %s; want no error and valid JSON", j.Name, err, j.Written)
+	if err != nil || !json.Valid(j.AsWritten) {
+		t.Errorf("job %s: err = %v, Written = %s; want no error and valid JSON", j.Name, err, j.AsWritten)
 	}
 	if roundTripped, err := model.DecodeJob(b); err != nil || roundTripped.Name != j.Name {
 		t.Errorf("job %s does not survive an encoding round trip: %v", j.Name, err)

@@ -53,10 +53,10 @@ func (l *loader) readICal(name string, file *iCalFile) {
 		reportf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
 
-	file.days = cronexpr.FormatDateSpans(cal.Spans)
-	if len(cal.Spans) > 0 {
+	file.days = cronexpr.FormatDateSpans(cal.DaysOff)
+	if len(cal.DaysOff) > 0 {
 		// A span is a pair of a first and a last day, both counted from 1970-01-01.
-		lastSpan := cal.Spans[len(cal.Spans)-1]
+		lastSpan := cal.DaysOff[len(cal.DaysOff)-1]
 		lastDay := time.Unix(0, 0).UTC().AddDate(0, 0, int(lastSpan[1]))
 		file.lastDay = lastDay.Format(time.DateOnly)
 	}

@@ -51,7 +51,7 @@ type jobReader struct {
 // readJob converts the top-level YAML entry f to a job, and adds any problems to rep. The job must not be used if there
 // were errors.
 func readJob(
-	rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler,
+	rep *diagnosticReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler,
 ) *model.Job {
 	pos := f.key.pos()
 	if rep.rejectOversized(f, "the job is too large", oversizedJobHint(f)) {
@@ -59,13 +59,13 @@ func readJob(
 	}
 
 	job := &model.Job{
-		Name:    f.name,
-		Group:   defaultGroup(pos.src.name),
-		Source:  fmt.Sprintf("%s:%d", pos.src.name, pos.line),
-		Written: f.val.toJSON(),
+		Name:      f.name,
+		Group:     defaultGroup(pos.src.name),
+		Source:    fmt.Sprintf("%s:%d", pos.src.name, pos.line),
+		AsWritten: f.val.toJSON(),
 	}
 	r := jobReader{mapReader: newMapReader(rep, f.val, f.name), job: job}
-	r.owner = &textOwner{f.name, &job.Written, len(missingKeys(f.val, requiredScheduleFields...)) == 0}
+	r.owner = &textOwner{f.name, &job.AsWritten, len(missingKeys(f.val, requiredScheduleFields...)) == 0}
 	rep.detectLegacyConfig(f.val)
 
 	// Read the job's schedule, command and targets. Keep the steps in order: later ones use what earlier ones read.
@@ -81,8 +81,8 @@ func readJob(
 
 	// Read what counts as a failure, and what happens after one.
 	thresholds := r.readSuccessThresholds(settings.runSuccessThresholds)
-	r.job.Unreachable = thresholds.unreachable
-	r.job.Success = thresholds.success
+	r.job.MaxUnreachable = thresholds.unreachable
+	r.job.MinSuccess = thresholds.success
 	r.readStopAfterFailures()
 	r.readRetry()
 
@@ -125,7 +125,7 @@ func readJob(
 func (r jobReader) readOrIgnore(read func(jobReader)) {
 	jobBefore := *r.job
 	trial := *r.mapReader
-	trial.problemReport = new(problemReport)
+	trial.diagnosticReport = new(diagnosticReport)
 	read(jobReader{&trial, r.job})
 	r.used = trial.used
 	r.suspects = append(r.suspects, trial.suspects...)
@@ -136,11 +136,11 @@ func (r jobReader) readOrIgnore(read func(jobReader)) {
 	for _, p := range trial.problems {
 		if p.Level == LevelError {
 			p.Level = LevelWarning
-			p.Ignored = true
+			p.HasNoEffect = true
 			p.Message += "; the key is ignored"
 			r.markMisread(p)
 		}
-		r.addProblem(p)
+		r.addDiagnostic(p)
 	}
 }
 
@@ -245,13 +245,13 @@ func (r jobReader) readOverlapOptions() {
 			"is relative: it depends on the directory in which the wrapper happens to run")
 	}
 
-	// The default mode, "job", leaves both Overlap and Queue empty.
+	// The default mode, "job", leaves both OverlapScope and OverlapAction empty.
 	mode := r.readChoice("overlap", "job", model.OverlapMachine, model.QueueWait, model.QueueReplace)
 	switch mode {
 	case model.OverlapMachine:
-		r.job.Overlap = mode
+		r.job.OverlapScope = mode
 	case model.QueueWait, model.QueueReplace:
-		r.job.Queue = mode
+		r.job.OverlapAction = mode
 	}
 
 	r.job.StartWithin = r.readDuration("start_within", 0, time.Second, units.MaxDuration)
@@ -274,8 +274,8 @@ func (r jobReader) readAllowOverlap() {
 		r.markMisread(r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", model.AllowOverlapPhrase),
 			"overlap stays off: the value must match the required sentence exactly"))
 	}
-	if r.job.AllowOverlap && r.job.Queue != "" {
-		r.reportError(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
+	if r.job.AllowOverlap && r.job.OverlapAction != "" {
+		r.reportError(f, "leave one of them out", "can't be combined with overlap: %s", r.job.OverlapAction)
 	}
 }
 
@@ -287,19 +287,19 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 
 	// The "start" key must agree with "use_wrapper". With "claim", the wrapper asks the cluster for permission to start
 	// the command. With "direct", nothing asks, which only works without the wrapper.
-	j.Start = r.readChoice("start", model.StartClaim, model.StartDirect)
+	j.StartMode = r.readChoice("start", model.StartClaim, model.StartDirect)
 	startField, hasStart := r.lookUpKey("start")
-	if j.UseWrapper && j.Start == model.StartDirect {
+	if j.UseWrapper && j.StartMode == model.StartDirect {
 		r.reportError(startField, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
 
 	if !j.UseWrapper {
-		if hasStart && j.Start == model.StartClaim {
+		if hasStart && j.StartMode == model.StartClaim {
 			r.reportError(startField, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
 				"start: claim needs the wrapper")
 		}
-		j.Start = model.StartDirect
+		j.StartMode = model.StartDirect
 		for _, name := range []string{"secrets", "limits"} {
 			if f, ok := r.lookUpKey(name); ok {
 				r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
@@ -361,9 +361,9 @@ func (r jobReader) readGroup() {
 // checkEncodedSize rejects a job that does not fit into one entry of the Raft log.
 func (r jobReader) checkEncodedSize(f yamlField) {
 	// To save time, skip encoding a job that is clearly small enough. At worst, each string is stored twice (in its own
-	// field and in Job.Written), and JSON escaping turns each byte into six.
+	// field and in Job.AsWritten), and JSON escaping turns each byte into six.
 	exceptSize := len(r.job.Schedule.Except) // includes the days of the job's calendars
-	worstCaseSize := 6 * (2*len(r.job.Written) + exceptSize)
+	worstCaseSize := 6 * (2*len(r.job.AsWritten) + exceptSize)
 	if worstCaseSize < maxEncodedSize/2 {
 		return
 	}

@@ -143,14 +143,14 @@ func (r *mapReader) checkScript(f yamlField, command *script.Command) {
 			line := layout.lines[i-1]
 			pos = f.val.src.locateScalar(line, 1, strings.TrimSpace(f.val.src.line(line)))
 		}
-		r.markMisread(r.warnPreexistingIssuef(pos, path, mistake.Fix, "%s", mistake.Problem))
+		r.markMisread(r.warnPreexistingIssuef(pos, path, mistake.Fix, "%s", mistake.Message))
 	}
 }
 
 // noteRunner adds one of the [Result.RunnerNotes].
 func (r *mapReader) noteRunner(f yamlField, message string) {
 	if !r.isUntrusted {
-		note := model.Problem{File: f.key.src.name, Line: f.key.line, Col: f.key.charCol, Path: r.keyPath(f.name)}
+		note := model.Diagnostic{File: f.key.src.name, Line: f.key.line, Col: f.key.charCol, Path: r.keyPath(f.name)}
 		note.Level, note.Message = LevelNote, message
 		r.runnerNotes = append(r.runnerNotes, note)
 	}

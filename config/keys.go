@@ -16,7 +16,7 @@ var settingKeys = sync.OnceValue(func() map[string]bool {
 	// Read an empty section, and see which keys the reader looks up.
 	emptySection := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	r := settingsReader{
-		newMapReader(new(problemReport), emptySection, configKey),
+		newMapReader(new(diagnosticReport), emptySection, configKey),
 		&settingsWithJobDefaults{Settings: model.DefaultSettings()},
 	}
 	r.readAll()
@@ -60,7 +60,7 @@ func canonicalKey(name string) string {
 
 // normalizeKeySpelling corrects variant spellings of known keys, such as Target-Type to target_type, and warns about
 // each. It returns the corrected mapping, and doesn't modify m.
-func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
+func (r *diagnosticReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
 	out := m
 	for i, f := range m.fields {
 		if known[f.name] {

@@ -29,27 +29,27 @@ type File struct {
 // Result is the parsed and validated contents of a configuration directory.
 type Result struct {
 	Jobs        []*model.Job // the jobs without errors, sorted by name
-	Refused     []string     // the names of the jobs with errors
+	InvalidJobs []string     // the names of the jobs with errors
 	Settings    model.Settings
 	Maintenance model.FileMaintenance // filled in even if the files have errors
-	Problems    []model.Problem       // sorted by file and position
+	Diagnostics []model.Diagnostic    // sorted by file and position
 	// Digest is the hex SHA-256 of the file names and contents. It is empty if the files could not all be read.
 	Digest string
 	Files  []string // the file names, sorted
 	Counts ResultCounts
 	// UsedFiles names the files that have a job, a section or a calendar, sorted.
 	UsedFiles []string
-	// MaintenanceWhole reports whether the Maintenance field is complete, despite any errors in other parts of the
+	// IsMaintenanceComplete reports whether the Maintenance field is complete, despite any errors in other parts of the
 	// files. Only then may a caller end the maintenance of something that the field doesn't list.
-	MaintenanceWhole bool
+	IsMaintenanceComplete bool
 	// RunnerNotes names the commands that don't simply run with /bin/sh. Nodes don't show these notes.
-	RunnerNotes []model.Problem
+	RunnerNotes []model.Diagnostic
 
 	isLegacy   bool            // the files seem to be written for the Python Saltpeter
 	suspects   []suspectedTypo // for CheckAgainst
 	isCutShort bool            // untrusted files had too many errors to read all their jobs
 
-	// These file positions let methods such as AddTargetsProblem point at the right line.
+	// These file positions let methods such as AddTargetsDiagnostic point at the right line.
 	targetsPos     map[string]sourcePosition // position of each job's targets, by job name
 	maintenancePos map[string]sourcePosition // position of each machine in saltpeter_maintenance
 	settingsPos    sourcePosition            // position of a limit such as history_runs, or of saltpeter_config
@@ -66,7 +66,7 @@ type ResultCounts struct {
 }
 
 // Load reads and validates the configuration files in dir, as listed by [ReadDir]. It always returns a Result. Errors
-// are reported in the Result's Problems.
+// are reported in the Result's Diagnostics.
 func Load(dir string) *Result {
 	files, problems := ReadDir(dir)
 	return new(parseCache).load(files, problems)
@@ -79,9 +79,9 @@ func (c *parseCache) parse(files []File) *Result {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 
-	var problems []model.Problem
+	var problems []model.Diagnostic
 	addError := func(name, message, hint string) {
-		problems = append(problems, model.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
+		problems = append(problems, model.Diagnostic{File: name, Level: LevelError, Message: message, Hint: hint})
 	}
 	for i, f := range files {
 		switch {
@@ -103,55 +103,55 @@ func (c *parseCache) parse(files []File) *Result {
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
-// RejectIgnored turns the problems about ignored parts of the files into errors.
-func (r *Result) RejectIgnored() {
-	for i := range r.Problems {
-		if r.Problems[i].Ignored {
-			r.Problems[i].Level = LevelError
+// TreatIgnoredAsErrors turns the problems about ignored parts of the files into errors.
+func (r *Result) TreatIgnoredAsErrors() {
+	for i := range r.Diagnostics {
+		if r.Diagnostics[i].HasNoEffect {
+			r.Diagnostics[i].Level = LevelError
 		}
 	}
 	r.updateCounts()
 }
 
-// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's
+// AddTargetsDiagnostic adds a problem that the caller found with a job's targets. The problem points at the job's
 // "targets" key.
-func (r *Result) AddTargetsProblem(job, level, message, hint string) {
-	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
+func (r *Result) AddTargetsDiagnostic(job, level, message, hint string) {
+	r.addDiagnostic(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
 
-// AddMaintenanceProblem adds a problem about a machine in the saltpeter_maintenance list. The problem is reported at
+// AddMaintenanceDiagnostic adds a problem about a machine in the saltpeter_maintenance list. The problem is reported at
 // the line where the machine is listed.
-func (r *Result) AddMaintenanceProblem(machine, level, message, hint string) {
-	r.addProblem(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
+func (r *Result) AddMaintenanceDiagnostic(machine, level, message, hint string) {
+	r.addDiagnostic(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
 }
 
-// AddCertificateProblem adds a problem that the caller found with the API's TLS certificate.
-func (r *Result) AddCertificateProblem(level, message, hint string) {
-	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
+// AddCertificateDiagnostic adds a problem that the caller found with the API's TLS certificate.
+func (r *Result) AddCertificateDiagnostic(level, message, hint string) {
+	r.addDiagnostic(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettingsProblem records a problem with the history limits, such as history_runs. The problem is reported at the
+// AddSettingsDiagnostic records a problem with the history limits, such as history_runs. The problem is reported at the
 // position of one of those settings. If the files set none of them, it is reported at the saltpeter_config section.
-func (r *Result) AddSettingsProblem(level, message, hint string) {
-	r.addProblem(level, r.settingsPos, configKey, hint, message)
+func (r *Result) AddSettingsDiagnostic(level, message, hint string) {
+	r.addDiagnostic(level, r.settingsPos, configKey, hint, message)
 }
 
-func (r *Result) addProblem(level string, pos sourcePosition, path, hint, message string) {
-	r.AddProblem(newProblem(level, pos, path, hint, message))
+func (r *Result) addDiagnostic(level string, pos sourcePosition, path, hint, message string) {
+	r.AddDiagnostic(newDiagnostic(level, pos, path, hint, message))
 }
 
-// AddProblem adds a problem that a node has found.
-func (r *Result) AddProblem(p model.Problem) {
-	r.Problems = append(r.Problems, p)
-	sortProblems(r.Problems)
+// AddDiagnostic adds a problem that a node has found.
+func (r *Result) AddDiagnostic(p model.Diagnostic) {
+	r.Diagnostics = append(r.Diagnostics, p)
+	sortDiagnostics(r.Diagnostics)
 	r.updateCounts()
 }
 
 // updateCounts recounts the problems of each level.
 func (r *Result) updateCounts() {
-	r.Counts.Errors = countProblemsAtLevel(r.Problems, LevelError)
-	r.Counts.Warnings = countProblemsAtLevel(r.Problems, LevelWarning)
-	r.Counts.Notes = countProblemsAtLevel(r.Problems, LevelNote)
+	r.Counts.Errors = countDiagnosticsAtLevel(r.Diagnostics, LevelError)
+	r.Counts.Warnings = countDiagnosticsAtLevel(r.Diagnostics, LevelWarning)
+	r.Counts.Notes = countDiagnosticsAtLevel(r.Diagnostics, LevelNote)
 }
 
 // finishResult fills in the file names, the digest and the counts of r. It also rejects a configuration in which every
@@ -162,7 +162,7 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 	}
 	allFilesEmpty := len(files) > 0 && !hasUnreadableFiles && !l.hasContent
 	if allFilesEmpty {
-		r.Problems = append(r.Problems, model.Problem{
+		r.Diagnostics = append(r.Diagnostics, model.Diagnostic{
 			File:    files[0].Name,
 			Level:   LevelError,
 			Message: "all files are empty",
@@ -173,7 +173,7 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 	if !hasUnreadableFiles {
 		r.Digest = digestFiles(files)
 	}
-	sortProblems(r.Problems)
+	sortDiagnostics(r.Diagnostics)
 	r.Counts.Files = len(files)
 	r.updateCounts()
 }

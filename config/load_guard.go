@@ -33,8 +33,8 @@ func (w *configLoadWatchdog) setCurrentFile(file string) {
 // load parses and validates the configuration files. A panic or a timeout becomes an error in the Result, so that a bad
 // file can't take down the node.
 //
-// readProblems are the problems found while reading the files. They are included in the Result.
-func (c *parseCache) load(files []File, readProblems []model.Problem) *Result {
+// readDiagnostics are the problems found while reading the files. They are included in the Result.
+func (c *parseCache) load(files []File, readDiagnostics []model.Diagnostic) *Result {
 	// Load in another goroutine. It gets a shallow copy of the cache, because it may keep running after a timeout.
 	watchdog := new(configLoadWatchdog)
 	cacheCopy := *c
@@ -46,10 +46,10 @@ func (c *parseCache) load(files []File, readProblems []model.Problem) *Result {
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.parseAndValidate(files, readProblems, watchdog)
+		loaded <- cacheCopy.parseAndValidate(files, readDiagnostics, watchdog)
 	}()
 
-	failure := model.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
+	failure := model.Diagnostic{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {
 	case result := <-loaded:
 		*c = cacheCopy
@@ -65,16 +65,16 @@ func (c *parseCache) load(files []File, readProblems []model.Problem) *Result {
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}
 	failure.File, _ = watchdog.file.Load().(string)
-	return resultOfFailedLoad(failure, files, readProblems)
+	return resultOfFailedLoad(failure, files, readDiagnostics)
 }
 
 // resultOfFailedLoad returns the Result of a load that panicked or timed out. It has no jobs, and the default settings.
-func resultOfFailedLoad(failure model.Problem, files []File, readProblems []model.Problem) *Result {
+func resultOfFailedLoad(failure model.Diagnostic, files []File, readDiagnostics []model.Diagnostic) *Result {
 	result := &Result{
-		Settings: model.DefaultSettings(),
-		Problems: append([]model.Problem{failure}, readProblems...),
+		Settings:    model.DefaultSettings(),
+		Diagnostics: append([]model.Diagnostic{failure}, readDiagnostics...),
 	}
-	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
+	hasUnreadableFiles := countDiagnosticsAtLevel(readDiagnostics, LevelError) > 0
 	l := &loader{hasContent: true} // avoids the error "all files are empty"
 	l.finishResult(result, files, hasUnreadableFiles)
 	return result

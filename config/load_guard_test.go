@@ -22,7 +22,7 @@ func assertLoadFailsAndRecovers(t *testing.T, fail func(), want string) {
 		}
 	}}
 	r := cache.load(files, nil)
-	if r.OK() || r.MaintenanceWhole || len(r.Jobs) > 0 || !strings.Contains(r.String(), want) {
+	if r.OK() || r.IsMaintenanceComplete || len(r.Jobs) > 0 || !strings.Contains(r.String(), want) {
 		t.Errorf("got %s, want a failed load with no jobs and the error %q", r, want)
 	}
 	if again := cache.load(files, nil); !again.OK() || len(again.Jobs) != 2 || again.Digest != r.Digest {
@@ -51,7 +51,8 @@ func TestReportLimitsRepeatedProblems(t *testing.T) {
 			items = append(items, fmt.Sprintf("wrong%d", i))
 		}
 		r := loadYAML(jobYAML(key + ": [" + strings.Join(items, ", ") + "]"))
-		if r.Counts.Errors != maxProblemsPerKey+1 || !strings.Contains(r.String(), key+": 95 more problems not shown") {
+		if r.Counts.Errors != maxDiagnosticsPerKey+1 ||
+			!strings.Contains(r.String(), key+": 95 more problems not shown") {
 			t.Errorf("%s: want the errors capped, with 95 more not shown; got %s", key, r)
 		}
 	}
@@ -67,7 +68,7 @@ func TestLoadRejectsOversizedValueEarly(t *testing.T) {
 		jobYAML("env: " + anchors):     "the job is too large: more than",
 		"saltpeter_config: " + anchors: "the settings are too large: more than",
 	} {
-		if r := loadYAML(text); len(r.Problems) != 1 || !strings.Contains(r.String(), want) {
+		if r := loadYAML(text); len(r.Diagnostics) != 1 || !strings.Contains(r.String(), want) {
 			t.Errorf("got %s, want one problem with %q", r, want)
 		}
 	}

@@ -23,7 +23,7 @@ func TestLoadProblemsMatchGoldenFiles(t *testing.T) {
 		t.Run(dir, func(t *testing.T) {
 			r := Load(filepath.Join("testdata", dir))
 			assertGolden(t, filepath.Join("testdata", dir+".golden"), r.String())
-			for _, p := range r.Problems {
+			for _, p := range r.Diagnostics {
 				assertValidPosition(t, dir, p)
 			}
 		})
@@ -48,7 +48,7 @@ func assertGolden(t *testing.T, name, got string) {
 
 // assertValidPosition checks that a problem's source line matches the file, and that the underlined range is within
 // that line.
-func assertValidPosition(t *testing.T, dir string, p model.Problem) {
+func assertValidPosition(t *testing.T, dir string, p model.Diagnostic) {
 	t.Helper()
 	if p.Line == 0 {
 		return
@@ -97,7 +97,7 @@ func TestJobDefaults(t *testing.T) {
 		t.Fatal(r)
 	}
 	got := *mustFindJob(t, r, "j")
-	got.Written = nil
+	got.AsWritten = nil
 	want := model.Job{
 		Name:       "j",
 		Group:      "x",
@@ -106,14 +106,14 @@ func TestJobDefaults(t *testing.T) {
 		TargetType: "glob",
 		Timeout:    time.Hour,
 		Schedule: model.Schedule{
-			Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*", Written: "@daily",
+			Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*", AsWritten: "@daily",
 		},
 		KillGrace:       3 * time.Second,
 		MisfireGrace:    5 * time.Minute,
 		OutputLimit:     64 << 10,
 		WaitForChildren: true,
 		UseWrapper:      true,
-		Start:           model.StartClaim,
+		StartMode:       model.StartClaim,
 		WrapperPath:     "/opt/w",
 		WrapperLogLevel: "debug",
 		WrapperLogDir:   "/tmp/l",
@@ -142,7 +142,7 @@ func TestJobKeys(t *testing.T) {
 	}{
 		{"user: root\ncwd: /tmp", func(j *model.Job) bool { return j.User == "root" && j.Cwd == "/tmp" }},
 		{"shell: pwsh", func(j *model.Job) bool {
-			return j.Shell == model.ShellPwsh && !j.UseWrapper && j.Start == model.StartDirect
+			return j.Shell == model.ShellPwsh && !j.UseWrapper && j.StartMode == model.StartDirect
 		}},
 		{"shell: /bin/bash", func(j *model.Job) bool { return j.Shell == "" && j.UseWrapper }},
 		{"user: 1000", func(j *model.Job) bool { return j.User == "1000" }},
@@ -157,18 +157,18 @@ func TestJobKeys(t *testing.T) {
 		{"soft_timeout: 120", func(j *model.Job) bool {
 			return j.SoftTimeout == 2*time.Minute && j.Timeout == time.Hour
 		}},
-		{"overlap: machine", func(j *model.Job) bool { return j.Overlap == "machine" && j.MayOverlap() }},
-		{"overlap: job", func(j *model.Job) bool { return j.Overlap == "" }},
+		{"overlap: machine", func(j *model.Job) bool { return j.OverlapScope == "machine" && j.MayOverlap() }},
+		{"overlap: job", func(j *model.Job) bool { return j.OverlapScope == "" }},
 		{"batch_size: 5\nstop_after_failures: 3",
-			func(j *model.Job) bool { return j.StopAfter == model.MachineLimit{Machines: 3} }},
+			func(j *model.Job) bool { return j.StopAfterFailures == model.MachineLimit{Machines: 3} }},
 		{"batch_size: 5\nstop_after_failures: 2.5%",
-			func(j *model.Job) bool { return j.StopAfter == model.MachineLimit{Share: 250} }},
+			func(j *model.Job) bool { return j.StopAfterFailures == model.MachineLimit{Share: 250} }},
 		{"splay: 10m", func(j *model.Job) bool { return j.Splay == 10*time.Minute }},
 		{"catch_up: 20h", func(j *model.Job) bool { return j.CatchUp == 20*time.Hour }},
 		{"catch_up: false", func(j *model.Job) bool { return j.CatchUp == 0 }},
 		{"retry: 2", func(j *model.Job) bool { return j.Retry == model.Retry{Times: 2, Delay: time.Minute} }},
 		{"retry: {times: 3, delay: 5m, lost: true}", func(j *model.Job) bool {
-			return j.Retry == model.Retry{Times: 3, Delay: 5 * time.Minute, Lost: true}
+			return j.Retry == model.Retry{Times: 3, Delay: 5 * time.Minute, IncludesLost: true}
 		}},
 		{"retry: {times: 0}", func(j *model.Job) bool { return j.Retry == model.Retry{} }},
 		{"kill_grace: 0", func(j *model.Job) bool { return j.KillGrace == 0 }},
@@ -181,9 +181,9 @@ func TestJobKeys(t *testing.T) {
 		{"allow_overlap: true", func(j *model.Job) bool { return !j.AllowOverlap }},
 		{"lockfile: /run/x", func(j *model.Job) bool { return j.Lockfile == "/run/x" }},
 		{"wait_for_children: no", func(j *model.Job) bool { return !j.WaitForChildren }},
-		{"use_wrapper: off", func(j *model.Job) bool { return !j.UseWrapper && j.Start == model.StartDirect }},
+		{"use_wrapper: off", func(j *model.Job) bool { return !j.UseWrapper && j.StartMode == model.StartDirect }},
 		{"use_wrapper: off\nstart: direct",
-			func(j *model.Job) bool { return !j.UseWrapper && j.Start == model.StartDirect }},
+			func(j *model.Job) bool { return !j.UseWrapper && j.StartMode == model.StartDirect }},
 		{"wrapper_path: /w\nwrapper_loglevel: debug\nwrapper_logdir: /l\nsaltpeter_server_host: h",
 			func(j *model.Job) bool {
 				return j.WrapperPath == "/w" && j.WrapperLogLevel == "debug" && j.WrapperLogDir == "/l" &&
@@ -207,7 +207,7 @@ func TestJobKeys(t *testing.T) {
 				j.Env["C"] == `['\t\'"']`
 		}},
 		{"timezone: Europe/Bucharest\nday_match: or", func(j *model.Job) bool {
-			return j.Schedule.Timezone == "Europe/Bucharest" && j.Schedule.MatchAny
+			return j.Schedule.Timezone == "Europe/Bucharest" && j.Schedule.MatchEitherDay
 		}},
 		{"every: 2 weeks from 2026-01-10\nexcept: [2026-12-24, 25 Dec .. 2 January]", func(j *model.Job) bool {
 			return j.Schedule.Every == "2 weeks from 2026-01-10" && j.Schedule.Except == "2026-12-24,25 dec..2 jan"
@@ -224,8 +224,10 @@ func TestJobKeys(t *testing.T) {
 			},
 		},
 		{"overlap: wait\nstart_within: 1h",
-			func(j *model.Job) bool { return j.Queue == "wait" && j.StartWithin == time.Hour && !j.MayOverlap() }},
-		{"overlap: replace", func(j *model.Job) bool { return j.Queue == "replace" }},
+			func(j *model.Job) bool {
+				return j.OverlapAction == "wait" && j.StartWithin == time.Hour && !j.MayOverlap()
+			}},
+		{"overlap: replace", func(j *model.Job) bool { return j.OverlapAction == "replace" }},
 		{"parameters: {VERSION: '\\d+'}\nenv: {VERSION: 7}",
 			func(j *model.Job) bool { return j.Parameters["VERSION"] == `\d+` }},
 		{"env: {A: true, B: 010, C: 1.50, D: x}", func(j *model.Job) bool {
@@ -233,7 +235,7 @@ func TestJobKeys(t *testing.T) {
 		}},
 		{"number_of_targets: 05", func(j *model.Job) bool { return j.NumberOfTargets == 5 }},
 		{"unheard_of: {a: [1, on, 2025-01-01]}", func(j *model.Job) bool {
-			return strings.Contains(string(j.Written), `"unheard_of":{"a":[1,true,"2025-01-01"]}`)
+			return strings.Contains(string(j.AsWritten), `"unheard_of":{"a":[1,true,"2025-01-01"]}`)
 		}},
 	}
 	for _, tt := range tests {
@@ -310,8 +312,8 @@ func TestPillarExactWarnsAboutWildcardsInList(t *testing.T) {
 func TestScheduleWarnsIfNeverDue(t *testing.T) {
 	for expr, warnings := range map[string]int{"never": 0, "' never '": 0, "0 0 30 2 *": 1} {
 		r := loadYAML("j:\n  schedule: " + expr + "\n  command: c\n  targets: a\n")
-		if !r.OK() || len(r.Problems) != warnings {
-			t.Errorf("%s: got %v, want %d warnings", expr, r.Problems, warnings)
+		if !r.OK() || len(r.Diagnostics) != warnings {
+			t.Errorf("%s: got %v, want %d warnings", expr, r.Diagnostics, warnings)
 		}
 	}
 }
@@ -330,11 +332,11 @@ func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 	} {
 		job := File{"a.yaml", []byte("j: {schedule: '@daily', command: c, " + keys + "}\n")}
 		if r := new(parseCache).load([]File{job}, nil); !r.OK() {
-			t.Errorf("%s: rejected with the Salt launcher: %v", keys, r.Problems)
+			t.Errorf("%s: rejected with the Salt launcher: %v", keys, r.Diagnostics)
 		}
 		r := new(parseCache).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
-		if r.OK() != (want == "") || (want != "" && !strings.HasPrefix(r.Problems[0].String(), want)) {
-			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
+		if r.OK() != (want == "") || (want != "" && !strings.HasPrefix(r.Diagnostics[0].String(), want)) {
+			t.Errorf("%s: got %v, want %q", keys, r.Diagnostics, want)
 		}
 	}
 }
@@ -386,7 +388,7 @@ func TestProblemMessages(t *testing.T) {
 	for _, tt := range tests {
 		r := loadYAML(tt.text)
 		var got []string
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			got = append(got, p.String())
 		}
 		if all := strings.Join(got, "\n"); !strings.Contains("\n"+all+"\n", "\n"+tt.want+"\n") {
@@ -418,7 +420,7 @@ func TestProblemsOmitPasswords(t *testing.T) {
 		{jobYAML("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n", ""},
 	} {
 		r := new(parseCache).load([]File{{"a.yaml", []byte(tt.text)}, {"b.yaml", []byte(tt.other)}}, nil)
-		if len(r.Problems) == 0 || strings.Contains(r.String(), "hunter2") {
+		if len(r.Diagnostics) == 0 || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s: want problems that omit the password; got\n%s", tt.text, r)
 		}
 	}
@@ -444,7 +446,7 @@ func TestLoadMergesSections(t *testing.T) {
 		strings.Join(s.LocalMinions, " ") != "local-1 local-2 local-3" {
 		t.Errorf("settings = %+v, want a 2s heartbeat, no auth and 3 local minions", s)
 	}
-	if got := string(s.Written); got != `{"heartbeat":2,"launcher":"local","auth":"none"}` {
+	if got := string(s.AsWritten); got != `{"heartbeat":2,"launcher":"local","auth":"none"}` {
 		t.Errorf("written settings = %s, want the merged heartbeat, launcher and auth", got)
 	}
 	if m := r.Maintenance; !m.Global || strings.Join(m.Machines, " ") != "a b c" {
@@ -588,8 +590,9 @@ func TestLoadRejectsAliasBomb(t *testing.T) {
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
 	r = loadYAML(
 		long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
-	if len(r.Problems) != 1 ||
-		r.Problems[0].String() != "x.yaml:1:1: error: expanding its aliases adds more than 32MiB (use fewer anchors)" {
+	if len(r.Diagnostics) != 1 ||
+		r.Diagnostics[0].String() !=
+			"x.yaml:1:1: error: expanding its aliases adds more than 32MiB (use fewer anchors)" {
 		t.Errorf("got %.500s, want only the alias expansion error at x.yaml:1:1", r)
 	}
 }
@@ -623,7 +626,7 @@ func TestSyntaxRecoveryReportsManyErrors(t *testing.T) {
 	}
 	b.WriteString(strings.Repeat("- @x\n", 2*maxSyntaxErrors))
 	r = loadYAML(b.String())
-	last := r.Problems[len(r.Problems)-1]
+	last := r.Diagnostics[len(r.Diagnostics)-1]
 	if r.Counts.Errors != maxSyntaxErrors+2 ||
 		!strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
 		t.Errorf("summary = %s, last problem = %v; want 51 jobs and errors capped with a notice", r.Summary(), last)
@@ -635,7 +638,7 @@ func TestSyntaxRecoveryWithAnchors(t *testing.T) {
 	r := loadYAML("a: &a\n  schedule: '@daily'\n  command: a\n  targets: 'b'c'\nb: {<<: *a, command: b}\n" +
 		"c: &c {schedule: '@daily', targets: x, command: c}\nd: {<<: *c, command: d, user: on}\nstray\ne: {<<: *c}\n")
 	var got []string
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		got = append(got, fmt.Sprintf("%d:%s", p.Line, p.Message))
 	}
 	want := "4:this is not YAML: a quote is opened and not closed, or the other way round|" +
@@ -654,7 +657,7 @@ func TestSyntaxRecoveryIsCheapInLargeFile(t *testing.T) {
 	}
 	validAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) })
 	text = strings.Replace(text, "j490:\n  schedule: '@daily'", "j490:\n  schedule: '@daily", 1)
-	if r := loadYAML(text); r.Counts.Errors != 1 || r.Problems[0].Line != 490*4+2 {
+	if r := loadYAML(text); r.Counts.Errors != 1 || r.Diagnostics[0].Line != 490*4+2 {
 		t.Errorf("got %s, want one error on line 1962", r)
 	}
 	if invalidAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) }); invalidAllocs > 3*validAllocs {
@@ -671,8 +674,8 @@ func TestLoadRejectsOversizedJob(t *testing.T) {
 		"targets: '*'\nparameters: {A: '" + long + "'}": "fewer parameters",
 	} {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
-		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") ||
-			!strings.Contains(r.Problems[0].Hint, hint) {
+		if r.OK() || !strings.Contains(r.Diagnostics[0].Message, "the job is too large") ||
+			!strings.Contains(r.Diagnostics[0].Hint, hint) {
 			t.Errorf("got %.500s, want \"the job is too large\" with a hint about %s", r, hint)
 		}
 	}
@@ -697,7 +700,7 @@ func TestLoadRejectsOversizedSections(t *testing.T) {
 			"x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines"},
 	} {
 		r := loadYAML(tt.text + "\n" + jobYAML(""))
-		if r.OK() || !strings.HasPrefix(r.Problems[0].String(), tt.want) {
+		if r.OK() || !strings.HasPrefix(r.Diagnostics[0].String(), tt.want) {
 			t.Errorf("got %.300s\nwant %s", r, tt.want)
 		}
 	}
@@ -731,11 +734,11 @@ func TestSettingsValidation(t *testing.T) {
 			"heartbeat: 200ms, lost_after: 1s, silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, " +
 			"default_wrapper_path: /w, history_age: 7d, history_runs: 10, history_targets: 1000, " +
 			"output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, resolve_retry: 2s}\n")
-	if !r.OK() || len(r.Problems) > 0 {
+	if !r.OK() || len(r.Diagnostics) > 0 {
 		t.Errorf("valid settings have problems:\n%s", r)
 	}
 	r = loadYAML("saltpeter_config: {salt_launch: saltpeter.launch}\n")
-	if !r.OK() || len(r.Problems) > 0 || r.Settings.SaltLaunch != model.SaltLaunchModule {
+	if !r.OK() || len(r.Diagnostics) > 0 || r.Settings.SaltLaunch != model.SaltLaunchModule {
 		t.Errorf("settings = %+v, want SaltLaunchModule and no problems\n%s", r.Settings, r)
 	}
 	r = loadYAML("saltpeter_config: {launcher: local, salt_launch: saltpeter.launch}\n")
@@ -751,7 +754,7 @@ func TestStartDirectNeedsThePythonWrapper(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := Load(dir)
-	got := fmt.Sprint(r.Problems)
+	got := fmt.Sprint(r.Diagnostics)
 	if !strings.Contains(got, "j.yaml:6:") || !strings.Contains(got, "use_wrapper: false") {
 		t.Error(got)
 	}
@@ -785,7 +788,7 @@ func TestLoadWarnsAboutFilesInSubdirectories(t *testing.T) {
 	}
 	r := Load(dir)
 	var got []string
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		got = append(got, p.File+": "+p.Message)
 	}
 	const text = ": is not read, and neither are the files in it: "

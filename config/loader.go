@@ -19,8 +19,8 @@ import (
 
 // parsedFile is the result of parsing one file on its own, before it is combined with the other files.
 type parsedFile struct {
-	// problemReport provides errorf and notef. They take a position, a key path, a hint, and then the message.
-	problemReport
+	// diagnosticReport provides errorf and notef. They take a position, a key path, a hint, and then the message.
+	diagnosticReport
 
 	data       []byte
 	hasContent bool // the file is not empty
@@ -82,7 +82,7 @@ func (p *parsedFile) parseYAMLFile(src *sourceFile) {
 	}
 
 	errorsBefore := p.errorCount
-	root := parseSource(src, &p.problemReport)
+	root := parseSource(src, &p.diagnosticReport)
 	hasSyntaxErrors := p.errorCount > errorsBefore
 	if isEmptyDocument(root) {
 		if hasSyntaxErrors {
@@ -95,7 +95,7 @@ func (p *parsedFile) parseYAMLFile(src *sourceFile) {
 	}
 	p.hasContent = true
 
-	decoder := newYAMLDecoder(src, &p.problemReport)
+	decoder := newYAMLDecoder(src, &p.diagnosticReport)
 	top := decoder.decodeDocument(root)
 	p.mergedKeys = min(decoder.mergedKeys, maxMergedKeys)
 	switch {
@@ -123,7 +123,7 @@ func isEmptyDocument(root *yaml.Node) bool {
 
 // loader combines the parsed files of one load into a Result.
 type loader struct {
-	problemReport
+	diagnosticReport
 	hasContent         bool // at least one file is not empty
 	mayHideMaintenance bool // a file with errors may have a maintenance section that could not be read
 
@@ -143,7 +143,7 @@ type loader struct {
 
 // addFile adds the sections, jobs and problems of a parsed file. It rejects jobs that are already defined.
 func (l *loader) addFile(file *parsedFile) {
-	l.merge(&file.problemReport)
+	l.merge(&file.diagnosticReport)
 
 	if file.iCalName != "" {
 		l.iCals[file.iCalName] = &iCalFile{data: file.data}
@@ -174,7 +174,7 @@ func (l *loader) addFile(file *parsedFile) {
 func (l *loader) buildResult(cache *parseCache) *Result {
 	// The settings come first, because jobs depend on them.
 	l.recordFilesBeingRead(l.channels)
-	channels := readChannels(&l.problemReport, l.channels)
+	channels := readChannels(&l.diagnosticReport, l.channels)
 	l.recordFilesBeingRead(l.configs)
 	configSection := l.mergeConfigSections()
 	settings := l.readSettings(configSection, channels)
@@ -190,38 +190,38 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	// Read the jobs, and check the references to them.
 	allJobs := l.readJobsInto(out, settings, cache)
 	if l.mustStop() { // the other checks would miss the jobs that were not read
-		out.Problems = l.problems
+		out.Diagnostics = l.problems
 		out.isCutShort = true
 		return out
 	}
 	knownNames := l.collectMaintenanceNames(out.Jobs, settings) // of all jobs and groups
-	warnUnknownTakenOverGroups(&l.problemReport, configSection, knownNames.groups)
+	warnUnknownTakenOverGroups(&l.diagnosticReport, configSection, knownNames.groups)
 	l.checkDependencies(allJobs)
 
 	// Read the maintenance sections. The list is whole only if no error can have hidden a part of it.
 	errorsBefore := l.errorCount
 	l.recordFilesBeingRead(l.maintenance)
-	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, knownNames)
-	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
+	out.Maintenance, out.maintenancePos = readMaintenance(&l.diagnosticReport, l.maintenance, knownNames)
+	out.IsMaintenanceComplete = !l.mayHideMaintenance && l.errorCount == errorsBefore
 
 	// Check the notification settings. An invalid job may be the only user of a channel, so it turns that check off.
 	l.warnUnknownNotifyGroups(&settings.notify, knownNames.groups)
 	l.warnNoClusterChannel(settings)
-	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
+	if len(out.InvalidJobs) == 0 && len(out.Jobs) > 0 {
 		l.warnUnusedChannels(settings, out.Jobs)
 	}
 
 	out.Counts.Jobs = len(l.jobs)
 	l.promoteLegacyNotesToWarnings()
-	out.Problems = l.problems
+	out.Diagnostics = l.problems
 	out.suspects = l.suspects
 	out.RunnerNotes = l.runnerNotes
 	out.isLegacy = l.isLegacy
 	return out
 }
 
-// recordSettingPositions remembers where some settings are in the files, so that [Result.AddSettingsProblem] and
-// [Result.AddCertificateProblem] can point at them.
+// recordSettingPositions remembers where some settings are in the files, so that [Result.AddSettingsDiagnostic] and
+// [Result.AddCertificateDiagnostic] can point at them.
 func (r *Result) recordSettingPositions(configSection *yamlValue) {
 	// Problems with the history limits point at the last of these keys that is set, or else at the section.
 	r.settingsPos = configSection.pos()
@@ -258,11 +258,11 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 			out.Jobs = append(out.Jobs, entry.job)
 			out.targetsPos[entry.name] = entry.targetsPos
 		} else {
-			out.Refused = append(out.Refused, entry.name)
+			out.InvalidJobs = append(out.InvalidJobs, entry.name)
 		}
 		l.addExpansion(entry.key.src.name, estimateJobBytes(entry.job))
 		if l.isUntrusted {
-			entry.report = problemReport{} // no later load uses this cache
+			entry.report = diagnosticReport{} // no later load uses this cache
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *model.Job) int { return strings.Compare(a.Name, b.Name) })

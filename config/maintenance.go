@@ -29,7 +29,7 @@ const (
 
 // maintenanceReader merges the saltpeter_maintenance sections of all files.
 type maintenanceReader struct {
-	*problemReport
+	*diagnosticReport
 	out                 model.FileMaintenance
 	globalOn, globalOff *yamlField                // the first "global: true" and the first "global: false", or nil
 	positions           map[string]sourcePosition // the file position of each machine name
@@ -42,9 +42,9 @@ type validMaintenanceNames struct{ machines, groups, jobs map[string]bool }
 // readMaintenance merges the saltpeter_maintenance sections of all files, and warns about unknown names. It also
 // returns the position of each machine name in the files.
 func readMaintenance(
-	rep *problemReport, sections []yamlField, known validMaintenanceNames,
+	rep *diagnosticReport, sections []yamlField, known validMaintenanceNames,
 ) (model.FileMaintenance, map[string]sourcePosition) {
-	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
+	m := maintenanceReader{diagnosticReport: rep, positions: make(map[string]sourcePosition)}
 	for _, section := range sections {
 		m.readSection(newMapReader(rep, section.val, maintenanceKey), known)
 	}
@@ -176,7 +176,7 @@ func (m *maintenanceReader) warnIfUnknownName(
 			}
 		}
 	}
-	r.warnIgnored(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
+	r.warnIgnored(f, didYouMean(m.diagnosticReport, name, knownSet), "%s: %s", name, unknownMessage)
 	return true
 }
 

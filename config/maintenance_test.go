@@ -13,9 +13,9 @@ func TestLoadMaintenance(t *testing.T) {
 		"report: {schedule: never, command: c, targets: a}\n"
 	const local = "saltpeter_config: {launcher: local, local_minions: [web-1, web-2]}\n"
 	for _, c := range []struct {
-		files       string // the files' contents, separated by |
-		want        string // global, machines, groups and jobs, then ? if MaintenanceWhole is false
-		wantProblem string
+		files          string // the files' contents, separated by |
+		want           string // global, machines, groups and jobs, then ? if IsMaintenanceComplete is false
+		wantDiagnostic string
 	}{
 		{"saltpeter_maintenance: {global: true}|broken: [", "true [] [] []", "b.yaml:1"},
 		{"saltpeter_maintenance: {global: true}\nbroken: [", "true [] [] []?", "a.yaml:2"},
@@ -62,16 +62,16 @@ func TestLoadMaintenance(t *testing.T) {
 		r := new(parseCache).load(files, nil)
 		m := r.Maintenance
 		got := fmt.Sprint(m.Global, " ", m.Machines, " ", m.Groups, " ", m.Jobs)
-		if !r.MaintenanceWhole {
+		if !r.IsMaintenanceComplete {
 			got += "?"
 		}
 		var problems strings.Builder
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			problems.WriteString(p.String() + "\n")
 		}
-		if got != c.want || !strings.Contains(problems.String(), c.wantProblem) {
+		if got != c.want || !strings.Contains(problems.String(), c.wantDiagnostic) {
 			t.Errorf("%q\nmaintenance = %s, want %s and the problem %q:\n%s",
-				c.files, got, c.want, c.wantProblem, &problems)
+				c.files, got, c.want, c.wantDiagnostic, &problems)
 		}
 	}
 }

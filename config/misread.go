@@ -25,13 +25,13 @@ func (o *textOwner) hasNewText(active *activeConfig, keys []string) bool {
 	if active.Number == 0 {
 		return false // a new cluster's first files
 	}
-	before := active.Settings.Written
+	before := active.Settings.AsWritten
 	if o.path != configKey {
 		job, isActive := active.job(o.path)
 		if !isActive {
 			return !o.isPython
 		}
-		before = job.Written
+		before = job.AsWritten
 	}
 	return slices.ContainsFunc(keys, func(key string) bool {
 		return !bytes.Equal(writtenValue(before, key), writtenValue(*o.written, key))
@@ -48,7 +48,7 @@ func writtenValue(written json.RawMessage, path string) json.RawMessage {
 
 // markMisread records that a warning is about misread text. That text is the value at the warning's path, together with
 // any other keys of the job that cause the problem.
-func (r *mapReader) markMisread(warning model.Problem, otherKeys ...string) {
+func (r *mapReader) markMisread(warning model.Diagnostic, otherKeys ...string) {
 	if owner := r.owner; owner != nil {
 		keys := append([]string{strings.TrimPrefix(warning.Path, owner.path+".")}, otherKeys...)
 		r.suspect(warning, func(active *activeConfig, _ *Result) bool { return owner.hasNewText(active, keys) })
@@ -57,7 +57,7 @@ func (r *mapReader) markMisread(warning model.Problem, otherKeys ...string) {
 
 // markMisreadEntry is like markMisread, for a top-level entry that is ignored. Nothing of it is stored, so it is an
 // error in any edit.
-func (r *problemReport) markMisreadEntry(warning model.Problem) {
+func (r *diagnosticReport) markMisreadEntry(warning model.Diagnostic) {
 	r.suspect(warning, func(active *activeConfig, _ *Result) bool { return active.Number > 0 })
 }
 
@@ -93,23 +93,23 @@ func (r *mapReader) checkLostValues() {
 		isReplaced := f.firstVal != nil && !f.firstVal.isEmptyOrFalse() && slices.Contains(unrepeatableKeys, f.name)
 		if isReplaced && (f.firstVal.sizeUpTo(maxReadableSize) > maxReadableSize ||
 			!bytes.Equal(f.firstVal.toJSON(), f.val.toJSON())) {
-			r.markMisread(newProblem(LevelWarning, f.key.pos().redacted(), r.keyPath(f.name),
+			r.markMisread(newDiagnostic(LevelWarning, f.key.pos().redacted(), r.keyPath(f.name),
 				"keep one of them; if the second belongs to another job, restore that job's name above",
 				"is written twice, so the first value is lost"))
 		}
 	}
 }
 
-// CheckAlone returns r as it is without a cluster to compare with: all misread text is an error, except in the Python
-// Saltpeter's format. It also has the [Result.RunnerNotes].
-func (r *Result) CheckAlone() *Result {
+// CheckWithoutCluster returns r as it is without a cluster to compare with: all misread text is an error, except in the
+// Python Saltpeter's format. It also has the [Result.RunnerNotes].
+func (r *Result) CheckWithoutCluster() *Result {
 	unknown := &model.Revision{Number: 1}
 	if !r.isLegacy {
 		unknown.Files = r.Files
 	}
 	checked := *r.CheckAgainst(unknown, func(model.Digest) (*model.Job, bool) { return nil, false })
-	checked.Problems = slices.Concat(checked.Problems, r.RunnerNotes)
-	sortProblems(checked.Problems)
+	checked.Diagnostics = slices.Concat(checked.Diagnostics, r.RunnerNotes)
+	sortDiagnostics(checked.Diagnostics)
 	checked.updateCounts()
 	return &checked
 }

@@ -106,12 +106,12 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 			for name, got := range map[string]*Result{
 				"edited job":   checkEdit(t, jobStart+withCommand("")+otherJob, misread),
 				"new job":      checkEdit(t, otherJob, misread),
-				"config check": loadYAML(misread).CheckAlone(),
+				"config check": loadYAML(misread).CheckWithoutCluster(),
 			} {
-				isWanted := func(p model.Problem) bool {
+				isWanted := func(p model.Diagnostic) bool {
 					return p.Level == LevelError && p.Line == wantLine && p.Hint != ""
 				}
-				if !slices.ContainsFunc(got.Problems, isWanted) {
+				if !slices.ContainsFunc(got.Diagnostics, isWanted) {
 					t.Errorf("%s: got\n%swant an error with a hint in line %d", name, got, wantLine)
 				}
 			}
@@ -121,7 +121,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 				"another key":     checkEdit(t, misread, strings.Replace(misread, "j:\n", "j:\n  kill_grace: 5s\n", 1)),
 				"first files":     loadYAML(misread).CheckAgainst(&model.Revision{}, noDefinitions),
 				"Python's format": checkEdit(t, otherJob, pythonStart+withCommand(keys)+otherJob),
-				"Python's check":  loadYAML(pythonStart + withCommand(keys) + otherJob).CheckAlone(),
+				"Python's check":  loadYAML(pythonStart + withCommand(keys) + otherJob).CheckWithoutCluster(),
 			} {
 				if !got.OK() || got.Counts.Warnings == 0 {
 					t.Errorf("%s: got\n%swant only a warning", name, got)
@@ -183,7 +183,7 @@ func TestSoundTextIsNoError(t *testing.T) {
 		"command: |\n  #!/usr/bin/python3\n  if a: print(\"it's\", {1,2})\n  -1",
 		"command: |\n  Get-Item a | % { $_ }\n  -1\nshell: pwsh",
 	} {
-		if got := loadYAML(jobStart + withCommand(keys)).CheckAlone(); !got.OK() {
+		if got := loadYAML(jobStart + withCommand(keys)).CheckWithoutCluster(); !got.OK() {
 			t.Errorf("%s\ngot %s", keys, got)
 		}
 	}
@@ -304,8 +304,8 @@ func TestBlankFileIsAnErrorIfItHadContent(t *testing.T) {
 
 		got := files.CheckAgainst(&model.Revision{Number: 1, Files: test.activeFiles}, noDefinitions)
 
-		if got.OK() != test.wantOK || got.MaintenanceWhole != test.wantOK {
-			t.Errorf("%+v: got\n%sand MaintenanceWhole = %t", test, got, got.MaintenanceWhole)
+		if got.OK() != test.wantOK || got.IsMaintenanceComplete != test.wantOK {
+			t.Errorf("%+v: got\n%sand MaintenanceWhole = %t", test, got, got.IsMaintenanceComplete)
 		}
 	}
 }
@@ -322,7 +322,7 @@ func TestCheckListsCommandsThatNeedMoreThanPlainShell(t *testing.T) {
 	} {
 		files := loadYAML(jobStart + withCommand(keys))
 
-		got := files.CheckAlone()
+		got := files.CheckWithoutCluster()
 
 		if len(files.RunnerNotes) != min(len(want), 1) || !strings.Contains(got.String(), want) ||
 			got.Counts.Warnings > 0 {

@@ -25,19 +25,19 @@ const (
 type Node struct {
 	ConfigDir     string
 	LogDir        string
-	API           bool // serve the API on the network, not only on loopback
+	ExposeAPI     bool // serve the ExposeAPI on the network, not only on loopback
 	APIPort       int
 	WrapperPort   int    // the port that wrappers connect to
 	WebsocketHost string // the address on which the node listens for wrappers
 
 	Elasticsearch string
 	Opensearch    string
-	Index         string // the index name for both Elasticsearch and OpenSearch
+	SearchIndex   string // the index name for both Elasticsearch and OpenSearch
 
-	Version    bool // print the version and exit
-	DataDir    string
-	Socket     string // the path of the API's Unix socket
-	LocalState string // the state directory of simulated machines; empty for the launcher's default
+	PrintVersion      bool // print the version and exit
+	DataDir           string
+	Socket            string // the path of the ExposeAPI's Unix socket
+	SimulatedStateDir string // the state directory of simulated machines; empty for the launcher's default
 
 	Bind           string // the address to listen on
 	Name           string
@@ -85,7 +85,7 @@ func (n *Node) options() []nodeOption {
 			flag:     "api",
 			short:    "a",
 			usage:    "serve the HTTP API on all addresses, not only loopback",
-			valuePtr: &n.API,
+			valuePtr: &n.ExposeAPI,
 		},
 		{
 			flag:     "port",
@@ -123,7 +123,7 @@ func (n *Node) options() []nodeOption {
 			flag:     "index",
 			short:    "i",
 			usage:    "index name for Elasticsearch and OpenSearch",
-			valuePtr: &n.Index,
+			valuePtr: &n.SearchIndex,
 			validate: checkIndexName,
 		},
 		{
@@ -135,7 +135,7 @@ func (n *Node) options() []nodeOption {
 		{
 			flag:     "local-state",
 			usage:    "state directory for the machines that this host simulates",
-			valuePtr: &n.LocalState,
+			valuePtr: &n.SimulatedStateDir,
 			validate: checkNotEmpty,
 		},
 		{
@@ -224,7 +224,7 @@ func defaultNode() Node {
 		APIPort:        s.APIPort,
 		WrapperPort:    s.WrapperPort,
 		WebsocketHost:  s.WrapperBind,
-		Index:          s.ElasticsearchIndex,
+		SearchIndex:    s.ElasticsearchIndex,
 		DataDir:        DefaultDataDir,
 		Socket:         DefaultSocket,
 		NodeFile:       DefaultNodeFile,

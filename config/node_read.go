@@ -17,11 +17,11 @@ import (
 // and the node settings file. The node must not start if any returned problem is an error.
 //
 // fs must have been set up with [AddFlags], and environ has the format of [os.Environ]. For a problem that is not in a
-// file, Problem.File names the flag, variable or setting instead.
-func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []model.Problem) {
+// file, Diagnostic.File names the flag, variable or setting instead.
+func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []model.Diagnostic) {
 	n := defaultNode()
-	rep := new(problemReport)
-	n.Version, _ = fs.GetBool("version")
+	rep := new(diagnosticReport)
+	n.PrintVersion, _ = fs.GetBool("version")
 	env := n.envValuesByFlagName(environ, rep)
 
 	// Read the node settings file first, so that the other sources override it. Only the default file may be missing.
@@ -49,7 +49,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []model.Problem) {
 	if n.Name == "" {
 		n.Name, _ = os.Hostname()
 		if n.Name == "" {
-			rep.addProblem(model.Problem{
+			rep.addDiagnostic(model.Diagnostic{
 				File: "name", Level: LevelError, Message: "the host has no name", Hint: "use --name",
 			})
 		}
@@ -59,7 +59,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []model.Problem) {
 
 // envValuesByFlagName returns the node settings that the SALTPETER_* environment variables give, keyed by flag name. It
 // warns about variables that look misspelled.
-func (n *Node) envValuesByFlagName(environ []string, rep *problemReport) map[string]string {
+func (n *Node) envValuesByFlagName(environ []string, rep *diagnosticReport) map[string]string {
 	var knownNames []string
 	flagByName := make(map[string]string)
 	for _, o := range n.options() {
@@ -78,13 +78,13 @@ func (n *Node) envValuesByFlagName(environ []string, rep *problemReport) map[str
 		switch {
 		case !isKnown:
 			if suggestion := suggest.DidYouMean(name, knownNames); suggestion != "" {
-				rep.addProblem(model.Problem{
+				rep.addDiagnostic(model.Diagnostic{
 					File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion,
 				})
 			}
 		case strings.HasPrefix(value, "tcp://"):
 			// Kubernetes and Docker set SALTPETER_PORT automatically if a service is named saltpeter.
-			rep.addProblem(model.Problem{
+			rep.addDiagnostic(model.Diagnostic{
 				File: name, Level: LevelWarning, Message: "is ignored: a container platform set it",
 			})
 		default:
@@ -120,9 +120,9 @@ func splitCommaList(text string) []string {
 
 // setOption sets one node option and records where its value came from. If the value is invalid, it adds an error to
 // rep instead.
-func (n *Node) setOption(rep *problemReport, o nodeOption, values []string, source string) {
+func (n *Node) setOption(rep *diagnosticReport, o nodeOption, values []string, source string) {
 	if err := o.parseAndSet(values); err != nil {
-		rep.addProblem(model.Problem{File: source, Level: LevelError, Message: err.Error()})
+		rep.addDiagnostic(model.Diagnostic{File: source, Level: LevelError, Message: err.Error()})
 		return
 	}
 	n.sources[o.flag] = source
@@ -174,13 +174,13 @@ func parseBoolOption(text string) (bool, error) {
 }
 
 // readSettingsFile reads the node settings file into n. A missing file is an error only if mustExist is true.
-func (n *Node) readSettingsFile(rep *problemReport, mustExist bool) {
+func (n *Node) readSettingsFile(rep *diagnosticReport, mustExist bool) {
 	data, err := readFile(n.NodeFile)
 	switch {
 	case errors.Is(err, os.ErrNotExist) && !mustExist:
 		return
 	case err != nil:
-		rep.addProblem(model.Problem{
+		rep.addDiagnostic(model.Diagnostic{
 			File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPathFromError(err)),
 		})
 		return
@@ -188,7 +188,7 @@ func (n *Node) readSettingsFile(rep *problemReport, mustExist bool) {
 	n.parseSettingsFile(rep, data)
 }
 
-func (n *Node) parseSettingsFile(rep *problemReport, data []byte) {
+func (n *Node) parseSettingsFile(rep *diagnosticReport, data []byte) {
 	src := newSourceFile(n.NodeFile, DecodeText(data))
 	root := parseSource(src, rep)
 	if root == nil {

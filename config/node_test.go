@@ -80,14 +80,14 @@ func TestNodeCommandLine(t *testing.T) {
 	want := Node{
 		ConfigDir:     "/c",
 		LogDir:        "/l",
-		API:           true,
+		ExposeAPI:     true,
 		APIPort:       1,
 		WrapperPort:   2,
 		WebsocketHost: "127.0.0.9",
 		Elasticsearch: "http://e:9200",
 		Opensearch:    "https://o",
-		Index:         "ix",
-		Version:       true,
+		SearchIndex:   "ix",
+		PrintVersion:  true,
 		DataDir:       "/d",
 		Socket:        "/s",
 		Bind:          "10.0.0.1",
@@ -100,10 +100,12 @@ func TestNodeCommandLine(t *testing.T) {
 	if strings.Join(n.Join, " ") != "a:1 b c" || n.SettingSource("data-dir") != "--data-dir" {
 		t.Errorf("Join = %v, data-dir source = %s; want [a:1 b c] and --data-dir", n.Join, n.SettingSource("data-dir"))
 	}
-	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.API != want.API || n.APIPort != want.APIPort ||
+	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.ExposeAPI != want.ExposeAPI ||
+		n.APIPort != want.APIPort ||
 		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost ||
-		n.Elasticsearch != want.Elasticsearch || n.Opensearch != want.Opensearch || n.Index != want.Index ||
-		n.Version != want.Version || n.DataDir != want.DataDir || n.Socket != want.Socket || n.Bind != want.Bind ||
+		n.Elasticsearch != want.Elasticsearch || n.Opensearch != want.Opensearch || n.SearchIndex != want.SearchIndex ||
+		n.PrintVersion != want.PrintVersion || n.DataDir != want.DataDir || n.Socket != want.Socket ||
+		n.Bind != want.Bind ||
 		n.Name != want.Name || n.Advertise != want.Advertise || n.KeyFile != want.KeyFile ||
 		n.NodePort != want.NodePort || n.GossipPort != want.GossipPort {
 		t.Errorf("got %+v\nwant %+v", n, want)
@@ -178,7 +180,7 @@ func TestNodeProblems(t *testing.T) {
 func TestNodeFile(t *testing.T) {
 	n, problems := readNode(t, nil, nil,
 		"name: n2\njoin: [a, 'b:8890']\ndata_dir: /d\napi: on\nkey_file: /k\nsocket: /s\nadvertise: 10.0.0.2\n")
-	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.API || n.KeyFile != "/k" ||
+	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.ExposeAPI || n.KeyFile != "/k" ||
 		n.SettingSource("api") != "NODE:4" {
 		t.Errorf("node = %+v, want the file's values and no problems: %s", n, problems)
 	}
@@ -198,7 +200,7 @@ func TestEffective(t *testing.T) {
 	tests := []struct {
 		name, args string
 		set        func(s *model.Settings)
-		want       string // the API, wrapper, node and gossip addresses
+		want       string // the ExposeAPI, wrapper, node and gossip addresses
 	}{
 		{"default", "", nil, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 		{"-a", "-a", nil, "0.0.0.0:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
@@ -214,20 +216,20 @@ func TestEffective(t *testing.T) {
 		{"IPv6", "-a --bind ::1", nil, "[::1]:8888 | [::1]:8889 [::1]:8890 [::1]:8891"},
 		{"all of IPv6", "-a --bind ::", nil, "[::]:8888 | [::]:8889 [::]:8890 [::]:8891"},
 		{"files", "", func(s *model.Settings) {
-			s.APIWS = true
+			s.APIOnNetwork = true
 			s.APIBind = "10.0.0.7"
 			s.APIPort = 1
 			s.WrapperBind = "10.0.0.8"
 			s.WrapperPort = 2
 		}, "127.0.0.1:1 10.0.0.7:1 | 10.0.0.8:2 0.0.0.0:8890 0.0.0.0:8891"},
 		{"flags over files", "-p 3 -w 4 --bind 10.0.0.1", func(s *model.Settings) {
-			s.APIWS = true
+			s.APIOnNetwork = true
 			s.APIBind = "10.0.0.7"
 			s.APIPort = 1
 			s.WrapperBind = "10.0.0.8"
 			s.WrapperPort = 2
 		}, "127.0.0.1:3 10.0.0.1:3 | 10.0.0.1:4 10.0.0.1:8890 10.0.0.1:8891"},
-		{"--api=false over files", "--api=false", func(s *model.Settings) { s.APIWS = true },
+		{"--api=false over files", "--api=false", func(s *model.Settings) { s.APIOnNetwork = true },
 			"127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 	}
 	for _, tt := range tests {

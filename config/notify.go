@@ -150,7 +150,7 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []model.Channe
 	}
 
 	// stringItems finds its list by key, but f may come from a nested mapping. Give it a mapping that holds only f.
-	listReader := newMapReader(r.problemReport, &yamlValue{fields: []yamlField{f}}, r.path)
+	listReader := newMapReader(r.diagnosticReport, &yamlValue{fields: []yamlField{f}}, r.path)
 	var names []string
 	var nameFields []yamlField // where each name is in the file
 	for field, name := range listReader.stringItems(f.name, allowScalar) {
@@ -215,9 +215,9 @@ func (l *loader) warnNoClusterChannel(s *settingsWithJobDefaults) {
 // expect notifications that never arrive.
 func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, knownGroups map[string]bool) {
 	// The maintenance reader already knows how to check the name of a group.
-	nameChecker := maintenanceReader{problemReport: &l.problemReport}
+	nameChecker := maintenanceReader{diagnosticReport: &l.diagnosticReport}
 	// This reader has nothing to read. It only gives the warnings their path.
-	reporter := newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify"))
+	reporter := newMapReader(&l.diagnosticReport, &yamlValue{}, joinPath(configKey, "notify"))
 	for _, group := range defaults.groupFields {
 		const problem = "no job is in this group"
 		if group.name != "*" && nameChecker.warnIfUnknownName(reporter, group, group.name, knownGroups, problem) {

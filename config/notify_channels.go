@@ -40,7 +40,7 @@ var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 
 // readChannels returns the channels in the saltpeter_notify sections of all files, sorted by name. Defining a channel
 // twice is an error.
-func readChannels(rep *problemReport, sections []yamlField) []model.Channel {
+func readChannels(rep *diagnosticReport, sections []yamlField) []model.Channel {
 	var channels []model.Channel
 	firstDefinitions := make(map[string]yamlField)
 	for _, section := range sections {
@@ -98,7 +98,7 @@ func (r channelReader) readChannel(f yamlField) model.Channel {
 		r.readEmailChannel(&c)
 	case isAlertmanager:
 		c.Kind = model.ChannelAlertmanager
-		c.KnownLabel = r.readBool("known_label", false)
+		c.LabelsKnownFailures = r.readBool("known_label", false)
 		r.readAlertmanagerURLs(&c)
 	default:
 		r.readWebhook(f, &c)
@@ -115,10 +115,10 @@ func (r channelReader) readChannel(f yamlField) model.Channel {
 // readRemind reads how often the channel gets a list of its open problems.
 func (r channelReader) readRemind(c *model.Channel) {
 	const never = 0
-	c.Remind = r.readDuration("remind", never, time.Minute, units.MaxDuration)
+	c.RemindEvery = r.readDuration("remind", never, time.Minute, units.MaxDuration)
 	if f, ok := r.lookUpKey("remind"); ok && c.Kind == model.ChannelAlertmanager {
 		r.warnIgnored(f, "set repeat_interval in Alertmanager", "is ignored: Alertmanager repeats its alerts by itself")
-		c.Remind = never
+		c.RemindEvery = never
 	}
 }
 
@@ -141,7 +141,7 @@ func (r channelReader) readEmailChannel(c *model.Channel) {
 	isRemote := !isLocalHost(host)
 	tlsByDefault := isRemote || c.Access.User != ""
 	useTLS := r.readBool("tls", tlsByDefault)
-	c.Plain = !useTLS
+	c.DisableTLS = !useTLS
 	if f, hasUser := r.lookUpKey("user"); hasUser && isRemote && !useTLS {
 		r.reportError(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
 	}
@@ -226,8 +226,8 @@ func (r channelReader) readWebhookBody() json.RawMessage {
 
 	// Check the template's variables, such as $title. os.Expand serves only to find them.
 	os.Expand(string(body), func(variable string) string {
-		if variable != "$" && !slices.Contains(model.ChannelWords, variable) {
-			hint := "known: $" + strings.Join(model.ChannelWords, ", $") + "; $$ stands for $"
+		if variable != "$" && !slices.Contains(model.WebhookVariables, variable) {
+			hint := "known: $" + strings.Join(model.WebhookVariables, ", $") + "; $$ stands for $"
 			r.reportError(f, hint, "there is no $%s", variable)
 		}
 		return ""

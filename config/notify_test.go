@@ -40,7 +40,8 @@ func TestEmailAndAlertmanagerChannels(t *testing.T) {
 		t.Fatal(r)
 	}
 	c := r.Settings.Channels
-	if c[0].Kind != "email" || c[0].Plain || len(c[0].To) != 2 || c[0].Server != "m.example:587" || !c[1].Plain ||
+	if c[0].Kind != "email" || c[0].DisableTLS || len(c[0].To) != 2 || c[0].Server != "m.example:587" ||
+		!c[1].DisableTLS ||
 		c[1].Server != "localhost:25" || c[2].Kind != "alertmanager" || c[2].Access.APIKeyFile != "/t" {
 		t.Errorf("channels = %+v, want two email channels and one Alertmanager, as configured", c)
 	}
@@ -152,7 +153,7 @@ func TestNotifyPrecedence(t *testing.T) {
 			"did you mean saltpeter_notify?"},
 	} {
 		r, problems := loadYAML(tt.text), ""
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			problems += p.String() + "\n"
 		}
 		if !strings.Contains(problems, tt.want) {
@@ -168,7 +169,7 @@ func TestNotifyOutput(t *testing.T) {
 		return "j: {schedule: '" + schedule + "', targets: '*', command: x, notify_output: " + value + "}\n"
 	}
 	r := loadYAML(channels + job("*/5 * * * *", "ops"))
-	if j := mustFindJob(t, r, "j"); len(r.Problems) > 0 || !slices.Equal(j.NotifyOutput, []string{"ops"}) {
+	if j := mustFindJob(t, r, "j"); len(r.Diagnostics) > 0 || !slices.Equal(j.NotifyOutput, []string{"ops"}) {
 		t.Errorf("NotifyOutput = %v, want [ops] and no problems:\n%s", j.NotifyOutput, r)
 	}
 	for _, test := range []struct{ text, want string }{
@@ -182,8 +183,8 @@ func TestNotifyOutput(t *testing.T) {
 		{job("@daily", "[ops]"), "warning: j.notify_output: nobody is notified"},
 	} {
 		r := loadYAML(test.text)
-		if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].String(), test.want) {
-			t.Errorf("%s\nproblems: %v\nwant only %s", test.text, r.Problems, test.want)
+		if len(r.Diagnostics) != 1 || !strings.Contains(r.Diagnostics[0].String(), test.want) {
+			t.Errorf("%s\nproblems: %v\nwant only %s", test.text, r.Diagnostics, test.want)
 		}
 	}
 }
@@ -214,11 +215,11 @@ func TestWarningIfNoChannelGetsClusterAlerts(t *testing.T) {
 			r := loadYAML(test.text + jobYAML("notify: [chat]"))
 
 			hasWarning := false
-			for _, p := range r.Problems {
+			for _, p := range r.Diagnostics {
 				hasWarning = hasWarning || strings.Contains(p.String(), "no channel gets the alerts about the cluster")
 			}
 			if !r.OK() || hasWarning != test.wantWarning {
-				t.Errorf("problems = %v, want no error, and the warning: %t", r.Problems, test.wantWarning)
+				t.Errorf("problems = %v, want no error, and the warning: %t", r.Diagnostics, test.wantWarning)
 			}
 		})
 	}
@@ -226,26 +227,26 @@ func TestWarningIfNoChannelGetsClusterAlerts(t *testing.T) {
 
 func TestChannelRemind(t *testing.T) {
 	for _, test := range []struct {
-		name, entry string
-		want        time.Duration
-		wantProblem string
+		name, entry    string
+		want           time.Duration
+		wantDiagnostic string
 	}{
 		{name: "off by default", entry: "webhook: 'http://a.example/'"},
 		{name: "webhook", entry: "webhook: 'http://a.example/', remind: 24h", want: 24 * time.Hour},
 		{name: "email", entry: "email: ops@example.org, remind: 1m", want: time.Minute},
-		{name: "too short", entry: "email: ops@example.org, remind: 59s", wantProblem: "59s is out of range"},
-		{name: "no duration", entry: "email: ops@example.org, remind: true", wantProblem: "expected a duration"},
-		{name: "Alertmanager", entry: "alertmanager: 'http://a.example/', remind: 1h", wantProblem: "is ignored"},
+		{name: "too short", entry: "email: ops@example.org, remind: 59s", wantDiagnostic: "59s is out of range"},
+		{name: "no duration", entry: "email: ops@example.org, remind: true", wantDiagnostic: "expected a duration"},
+		{name: "Alertmanager", entry: "alertmanager: 'http://a.example/', remind: 1h", wantDiagnostic: "is ignored"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			r := loadYAML("saltpeter_config: {notify: ops}\nsaltpeter_notify:\n  ops: {" + test.entry + "}\n")
 
-			if hasProblems := len(r.Problems) > 0; hasProblems != (test.wantProblem != "") ||
-				!strings.Contains(r.String(), test.wantProblem) {
-				t.Fatalf("want the problem %q; got\n%s", test.wantProblem, r)
+			if hasDiagnostics := len(r.Diagnostics) > 0; hasDiagnostics != (test.wantDiagnostic != "") ||
+				!strings.Contains(r.String(), test.wantDiagnostic) {
+				t.Fatalf("want the problem %q; got\n%s", test.wantDiagnostic, r)
 			}
-			if r.OK() && r.Settings.Channels[0].Remind != test.want {
-				t.Errorf("Remind = %s, want %s", r.Settings.Channels[0].Remind, test.want)
+			if r.OK() && r.Settings.Channels[0].RemindEvery != test.want {
+				t.Errorf("Remind = %s, want %s", r.Settings.Channels[0].RemindEvery, test.want)
 			}
 		})
 	}
@@ -254,7 +255,7 @@ func TestChannelRemind(t *testing.T) {
 func TestChannelKnownLabel(t *testing.T) {
 	r := loadYAML("saltpeter_notify: {ops: {alertmanager: 'http://a.example/', known_label: true}}\n")
 
-	if !r.OK() || !r.Settings.Channels[0].KnownLabel {
+	if !r.OK() || !r.Settings.Channels[0].LabelsKnownFailures {
 		t.Errorf("want a channel with KnownLabel; got\n%s", r)
 	}
 }

@@ -6,7 +6,7 @@ package config
 const maxReadableSize = 2 * maxEncodedSize
 
 // rejectOversized reports an error and returns true if the value of f is larger than maxReadableSize.
-func (r *problemReport) rejectOversized(f yamlField, message, hint string) bool {
+func (r *diagnosticReport) rejectOversized(f yamlField, message, hint string) bool {
 	// Only estimate the size. A few bytes of YAML aliases can expand to megabytes, which would take seconds to encode.
 	if f.val.sizeUpTo(maxReadableSize) <= maxReadableSize {
 		return false

@@ -99,7 +99,7 @@ const maxParameterDescriptionLength = 200
 // readParameterWithDescription reads a parameter in the form {pattern: …, description: …}. It stores the description in
 // the job, and returns the field that holds the pattern.
 func (r jobReader) readParameterWithDescription(param yamlField) (pattern yamlField, hasPattern bool) {
-	sub := newMapReader(r.problemReport, param.val, r.keyPath("parameters."+param.name))
+	sub := newMapReader(r.diagnosticReport, param.val, r.keyPath("parameters."+param.name))
 	pattern, hasPattern = sub.lookUpKey("pattern")
 	if !hasPattern {
 		r.errorf(param.pos(), sub.path, "write pattern: '.*' for any text", "has no pattern")
@@ -135,7 +135,7 @@ func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
 // checkParameterDefaults reports an error at f for each parameter that has no default in the job's "env". A job that
 // only starts manually needs no defaults, because the user can supply the values.
 func (r jobReader) checkParameterDefaults(f yamlField) {
-	hasSchedule := r.job.Schedule.Written != cronexpr.Never
+	hasSchedule := r.job.Schedule.AsWritten != cronexpr.Never
 	followsAnotherJob := len(r.job.Predecessors()) > 0 || r.job.AfterFailure != ""
 	if !hasSchedule && !followsAnotherJob {
 		return

@@ -12,7 +12,7 @@ import (
 
 // parseSource parses one YAML file and returns its root node, or nil if nothing could be parsed. After a syntax error
 // it still parses the other top-level entries, so that one mistake does not hide the file's other problems.
-func parseSource(src *sourceFile, rep *problemReport) *yaml.Node {
+func parseSource(src *sourceFile, rep *diagnosticReport) *yaml.Node {
 	if !checkUTF8(src, rep) {
 		return nil
 	}

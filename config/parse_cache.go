@@ -20,11 +20,11 @@ type parseCache struct {
 }
 
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
-// from panics nor enforces a timeout. readProblems are the problems found while reading the files from disk.
+// from panics nor enforces a timeout. readDiagnostics are the problems found while reading the files from disk.
 func (c *parseCache) parseAndValidate(
-	files []File, readProblems []model.Problem, watchdog *configLoadWatchdog,
+	files []File, readDiagnostics []model.Diagnostic, watchdog *configLoadWatchdog,
 ) *Result {
-	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
+	hasUnreadableFiles := countDiagnosticsAtLevel(readDiagnostics, LevelError) > 0
 	l := &loader{
 		jobsByName:         make(map[string]yamlField),
 		iCals:              make(map[string]*iCalFile),
@@ -33,8 +33,8 @@ func (c *parseCache) parseAndValidate(
 		mayHideMaintenance: hasUnreadableFiles, // an unreadable file may have a maintenance section
 	}
 	l.isUntrusted, l.done = c.isUntrusted, c.done
-	for _, p := range readProblems {
-		l.addProblem(p)
+	for _, p := range readDiagnostics {
+		l.addDiagnostic(p)
 	}
 
 	// Parse the files that are new or have changed, and take the others from the cache.
@@ -53,7 +53,7 @@ func (c *parseCache) parseAndValidate(
 		l.addFile(parsed)
 		l.addExpansion(f.Name, jobBytes+parsed.mergedKeys*mergedKeyBytes)
 		if c.isUntrusted {
-			parsed.problemReport = problemReport{} // no later load uses this cache
+			parsed.diagnosticReport = diagnosticReport{} // no later load uses this cache
 		}
 		c.reportProgress(i+1, len(files), percentAlreadyDone)
 	}
@@ -63,7 +63,7 @@ func (c *parseCache) parseAndValidate(
 	if result == nil {
 		// The cached jobs may have outdated defaults. Start over with an empty cache, which can't fail in this way.
 		*c = parseCache{progress: c.progress}
-		return c.parseAndValidate(files, readProblems, watchdog)
+		return c.parseAndValidate(files, readDiagnostics, watchdog)
 	}
 	c.files = parsedFiles
 	for _, f := range files {
@@ -87,9 +87,9 @@ func (c *parseCache) reportProgress(done, total, percentAlreadyDone int) {
 // cachedJobEntry is the YAML entry of a job, together with the cached result of reading it.
 type cachedJobEntry struct {
 	yamlField
-	report     problemReport  // the problems found in this job
-	job        *model.Job     // nil until read; must not be used if report has errors
-	targetsPos sourcePosition // the position of the job's "targets" value
+	report     diagnosticReport // the problems found in this job
+	job        *model.Job       // nil until read; must not be used if report has errors
+	targetsPos sourcePosition   // the position of the job's "targets" value
 }
 
 // readJobIfNotCached converts the entry's YAML to a job and stores it in e.job, unless an earlier load already did.

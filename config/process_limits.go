@@ -41,7 +41,7 @@ func (r jobReader) readProcessLimits() {
 		return
 	}
 
-	sub := newMapReader(r.problemReport, f.val, r.keyPath(f.name))
+	sub := newMapReader(r.diagnosticReport, f.val, r.keyPath(f.name))
 	r.job.Limits = make(model.Limits)
 	for _, name := range allLimits {
 		limit, ok := sub.lookUpKey(name)

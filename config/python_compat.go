@@ -70,7 +70,7 @@ func (r jobReader) noteLegacyEnvVariables() {
 		}
 		// Unrelated software may use SP_USER too, so only the other names show that the file is an old one.
 		if name != "SP_USER" {
-			r.isLegacy = true // sets the field of the shared problemReport, which r embeds by pointer
+			r.isLegacy = true // sets the field of the shared diagnosticReport, which r embeds by pointer
 		}
 		r.noteLegacyDifference(f, r.legacyVariableHint(name),
 			"%s is empty now (the Python program passed it to commands)", name)
@@ -102,7 +102,7 @@ var legacyKeys = []string{
 
 // detectLegacyConfig sets r.isLegacy if the mapping m seems to be written for this program's predecessor, the Python
 // Saltpeter.
-func (r *problemReport) detectLegacyConfig(m *yamlValue) {
+func (r *diagnosticReport) detectLegacyConfig(m *yamlValue) {
 	r.isLegacy = r.isLegacy || hasLegacyKeys(m)
 }
 

@@ -54,7 +54,7 @@ func TestResolveScalarMatchesPyYAML(t *testing.T) {
 func TestDecoderMatchesPyYAML(t *testing.T) {
 	type vector struct{ YAML, JSON string }
 	forEachJSONLine(t, "pyyaml_documents.jsonl", func(v vector) {
-		var rep problemReport
+		var rep diagnosticReport
 		src := newSourceFile("x.yaml", v.YAML)
 		got := newYAMLDecoder(src, &rep).decode(parseSource(src, &rep), "", 0).val.toJSON()
 		if len(rep.problems) > 0 {
@@ -98,7 +98,7 @@ func TestPythonExample(t *testing.T) {
 	if !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
 		t.Errorf("vacuum job = %+v, want minute 10, overlap allowed and the wrapper in use", vacuum)
 	}
-	if !r.Settings.APIWS || r.Settings.Elasticsearch != "http://es:9200" {
+	if !r.Settings.APIOnNetwork || r.Settings.Elasticsearch != "http://es:9200" {
 		t.Errorf("settings = %+v, want APIWS and Elasticsearch at http://es:9200", r.Settings)
 	}
 	if m := r.Maintenance; m.Global || len(m.Machines) != 2 || m.Machines[0] != "server01.example.com" {

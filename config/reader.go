@@ -14,7 +14,7 @@ import (
 //
 // The read methods return their fallback argument if the key is absent or its value is invalid.
 type mapReader struct {
-	*problemReport
+	*diagnosticReport
 	mapping *yamlValue
 	path    string   // the dotted path of the mapping, such as "backup.retry"
 	used    []string // the keys that have been looked up
@@ -23,12 +23,12 @@ type mapReader struct {
 	owner  *textOwner // nil unless the mapping belongs to a job or to the settings
 }
 
-func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReader {
+func newMapReader(rep *diagnosticReport, mapping *yamlValue, path string) *mapReader {
 	return &mapReader{
-		problemReport: rep,
-		mapping:       mapping,
-		path:          path,
-		used:          make([]string, 0, len(jobKeys)),
+		diagnosticReport: rep,
+		mapping:          mapping,
+		path:             path,
+		used:             make([]string, 0, len(jobKeys)),
 	}
 }
 
@@ -57,7 +57,7 @@ func (r *mapReader) requireKey(key, hint string) (yamlField, bool) {
 func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
 	mapping := r.normalizeKeySpelling(f.val, path, sets.Of(validKeys))
-	nested := newMapReader(r.problemReport, mapping, path)
+	nested := newMapReader(r.diagnosticReport, mapping, path)
 	nested.owner = r.owner
 	return nested
 }
@@ -134,12 +134,12 @@ func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 }
 
 // warn adds a warning at the value of f.
-func (r *mapReader) warn(f yamlField, hint, format string, args ...any) model.Problem {
+func (r *mapReader) warn(f yamlField, hint, format string, args ...any) model.Diagnostic {
 	return r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // warnIgnored adds a warning that the value of f has no effect.
-func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) model.Problem {
+func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) model.Diagnostic {
 	return r.warnIgnoredf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 

@@ -54,14 +54,14 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	sub.rejectUnknownKeys("reboot", rebootKeys)
 	sub.checkLostValues()
 	r.rejectOutdentedReboot(f)
-	if j.StopAfter == (model.MachineLimit{}) {
-		j.StopAfter.Machines = 1
+	if j.StopAfterFailures == (model.MachineLimit{}) {
+		j.StopAfterFailures.Machines = 1
 	}
-	if success, ok := r.lookUpKey("success"); ok && j.Success != 0 {
+	if success, ok := r.lookUpKey("success"); ok && j.MinSuccess != 0 {
 		r.warnIgnored(success, "to continue despite failures, raise stop_after_failures",
 			"is ignored with reboot, because it would hide machines that don't come back")
 	}
-	j.Success = 0
+	j.MinSuccess = 0
 
 	worstCase := os.Expand(j.Function, func(string) string { return "True" }) // for test=$DRY
 	words, _ := script.SplitWords(worstCase)                                  // an invalid function has its own error
@@ -75,7 +75,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 		r.reportError(f, "make the dry run a job of its own", "would really reboot the machines after a dry run")
 	case !j.UseWrapper:
 		r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
-	case j.AllowOverlap || j.Overlap != "" || j.Queue == model.QueueReplace:
+	case j.AllowOverlap || j.OverlapScope != "" || j.OverlapAction == model.QueueReplace:
 		r.reportError(f, "leave out overlap and allow_overlap, or write overlap: wait",
 			"can't be combined with runs that overlap or replace each other: each would take a batch down")
 	case settings.Launcher == model.LauncherLocal && rebootPattern.MatchString(j.Reboot.Command):

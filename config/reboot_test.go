@@ -14,8 +14,8 @@ const batchedReboot = "batch_size: 1\nreboot: {command: c}\n"
 func TestRebootDefaults(t *testing.T) {
 	job := mustFindJob(t, loadYAML(jobYAML(batchedReboot)), "j")
 
-	if *job.Reboot != (model.Reboot{Command: "c", Timeout: 15 * time.Minute}) || job.StopAfter.Machines != 1 {
-		t.Errorf("reboot = %+v and stop_after_failures = %s, want 15 minutes and 1", job.Reboot, job.StopAfter)
+	if *job.Reboot != (model.Reboot{Command: "c", Timeout: 15 * time.Minute}) || job.StopAfterFailures.Machines != 1 {
+		t.Errorf("reboot = %+v and stop_after_failures = %s, want 15 minutes and 1", job.Reboot, job.StopAfterFailures)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestSuccessThresholdDoesNotApplyToReboots(t *testing.T) {
 	own := loadYAML(jobYAML(batchedReboot + "success: 90%"))
 	inherited := loadYAML("saltpeter_config: {success: 90%}\n" + jobYAML(batchedReboot))
 
-	if a, b := mustFindJob(t, own, "j").Success, mustFindJob(t, inherited, "j").Success; a != 0 || b != 0 {
+	if a, b := mustFindJob(t, own, "j").MinSuccess, mustFindJob(t, inherited, "j").MinSuccess; a != 0 || b != 0 {
 		t.Errorf("success = %s from the job and %s from the settings, want none", a, b)
 	}
 	if got := problemsAtPath(own, "j.success"); !strings.HasPrefix(got, "warning: is ignored") {

@@ -7,41 +7,41 @@ import (
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// maxProblemsPerKey limits the problems shown for one YAML key, such as a long list with many bad items. Errors,
+// maxDiagnosticsPerKey limits the problems shown for one YAML key, such as a long list with many bad items. Errors,
 // warnings and notes are counted separately.
-const maxProblemsPerKey = 5
+const maxDiagnosticsPerKey = 5
 
-// similarProblemKey identifies a group of similar problems, such as the errors in the items of one list. Only the first
-// few problems of each group are shown.
-type similarProblemKey struct {
+// similarDiagnosticKey identifies a group of similar problems, such as the errors in the items of one list. Only the
+// first few problems of each group are shown.
+type similarDiagnosticKey struct {
 	file, path, level string
-	python            bool // the problems only point out differences from the Python Saltpeter
+	python            bool // the problems only point out differences from the IsPythonDifference Saltpeter
 	ignored           bool
 }
 
-// similarProblemCount counts the problems in one group of similar problems.
-type similarProblemCount struct {
+// similarDiagnosticCount counts the problems in one group of similar problems.
+type similarDiagnosticCount struct {
 	total        int // includes the problems that are not shown
-	summaryIndex int // index in problemReport.problems of the "N more problems" entry
+	summaryIndex int // index in diagnosticReport.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem reports whether the caller should drop the given problem. A report keeps at most
-// maxProblemsPerKey similar problems for each YAML key. This method summarizes the rest in a single "N more problems"
-// entry.
-func (r *problemReport) suppressExcessProblem(p model.Problem) bool {
+// suppressExcessDiagnostic reports whether the caller should drop the given problem. A report keeps at most
+// maxDiagnosticsPerKey similar problems for each YAML key. This method summarizes the rest in a single "N more
+// problems" entry.
+func (r *diagnosticReport) suppressExcessDiagnostic(p model.Diagnostic) bool {
 	if p.Path == "" {
 		return false // the problem is not at a YAML key
 	}
 
-	key := similarProblemKey{
-		file: p.File, path: trimListIndex(p.Path), level: p.Level, python: p.Python, ignored: p.Ignored,
+	key := similarDiagnosticKey{
+		file: p.File, path: trimListIndex(p.Path), level: p.Level, python: p.IsPythonDifference, ignored: p.HasNoEffect,
 	}
 	if r.repeats == nil {
-		r.repeats = make(map[similarProblemKey]similarProblemCount)
+		r.repeats = make(map[similarDiagnosticKey]similarDiagnosticCount)
 	}
 	count := r.repeats[key]
 	count.total++
-	excess := count.total - maxProblemsPerKey
+	excess := count.total - maxDiagnosticsPerKey
 
 	// The first problem over the limit becomes the "N more problems" entry.
 	if excess == 1 {

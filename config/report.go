@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// The values of [model.Problem.Level].
+// The values of [model.Diagnostic.Level].
 const (
 	// LevelError marks a problem that prevents the configuration from being activated.
 	LevelError = "error"
@@ -21,22 +21,23 @@ const (
 	LevelNote = "note"
 )
 
-// problemReport collects the problems found in configuration files. A problem is reported only once, even if several
+// diagnosticReport collects the problems found in configuration files. A problem is reported only once, even if several
 // jobs share its line through a YAML anchor.
-type problemReport struct {
-	problems []model.Problem
-	seen     map[problemDedupKey]bool                  // the problems added so far, for detecting duplicates
-	repeats  map[similarProblemKey]similarProblemCount // the number of problems at each YAML key
+type diagnosticReport struct {
+	problems []model.Diagnostic
+	seen     map[problemDedupKey]bool                        // the problems added so far, for detecting duplicates
+	repeats  map[similarDiagnosticKey]similarDiagnosticCount // the number of problems at each YAML key
 	suspects []suspectedTypo
 	// runnerNotes is for [Result.RunnerNotes].
-	runnerNotes []model.Problem
+	runnerNotes []model.Diagnostic
 
-	errorCount      int             // includes duplicate and suppressed errors
-	suggestionCount int             // number of "did you mean" searches so far
-	isLegacy        bool            // the files seem to be written for this program's predecessor, the Python Saltpeter
-	done            <-chan struct{} // closed when the result is no longer needed; may be nil
-	isUntrusted     bool            // the files must not make this host look up a path or a name
-	usage           untrustedUsage
+	errorCount      int // includes duplicate and suppressed errors
+	suggestionCount int // number of "did you mean" searches so far
+	// the files seem to be written for this program's predecessor, the IsPythonDifference Saltpeter
+	isLegacy    bool
+	done        <-chan struct{} // closed when the result is no longer needed; may be nil
+	isUntrusted bool            // the files must not make this host look up a path or a name
+	usage       untrustedUsage
 }
 
 // problemDedupKey holds the parts of a problem that must be equal for it to count as a duplicate.
@@ -48,66 +49,68 @@ type problemDedupKey struct {
 
 // errorf adds an error at pos. path names the YAML key, such as "backup.targets", and hint suggests a fix. Both may be
 // empty.
-func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
-	return r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *diagnosticReport) errorf(pos sourcePosition, path, hint, format string, args ...any) model.Diagnostic {
+	return r.addDiagnosticAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
 // warnf adds a warning. Like the other methods that warn, it returns the warning for [mapReader.markMisread].
-func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
-	return r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *diagnosticReport) warnf(pos sourcePosition, path, hint, format string, args ...any) model.Diagnostic {
+	return r.addDiagnosticAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
 // warnIgnoredf adds a warning about text that has no effect. A strict check fails on it.
-func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
-	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.Ignored = true
-	r.addProblem(problem)
+func (r *diagnosticReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) model.Diagnostic {
+	problem := newDiagnostic(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.HasNoEffect = true
+	r.addDiagnostic(problem)
 	return problem
 }
 
-func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *diagnosticReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addDiagnosticAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// noteLegacyDifferencef adds a note about behavior that differs from the Python Saltpeter. The note becomes a warning
-// if the files turn out to be written for that program.
-func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
-	problem := newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.Python = true // only points out a difference from the Python Saltpeter
-	r.addProblem(problem)
+// noteLegacyDifferencef adds a note about behavior that differs from the IsPythonDifference Saltpeter. The note becomes
+// a warning if the files turn out to be written for that program.
+func (r *diagnosticReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
+	problem := newDiagnostic(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.IsPythonDifference = true // only points out a difference from the IsPythonDifference Saltpeter
+	r.addDiagnostic(problem)
 }
 
-// promoteLegacyNotesToWarnings turns the notes about differences from the Python Saltpeter into warnings, if the files
-// were written for that program.
-func (r *problemReport) promoteLegacyNotesToWarnings() {
+// promoteLegacyNotesToWarnings turns the notes about differences from the IsPythonDifference Saltpeter into warnings,
+// if the files were written for that program.
+func (r *diagnosticReport) promoteLegacyNotesToWarnings() {
 	for i := range r.problems {
-		if r.problems[i].Python && r.isLegacy {
+		if r.problems[i].IsPythonDifference && r.isLegacy {
 			r.problems[i].Level = LevelWarning
 		}
 	}
 }
 
-// warnPreexistingIssuef adds a warning about a problem that the job would also have in the Python Saltpeter. Users who
-// migrate from that program can then tell that the problem is not new.
-func (r *problemReport) warnPreexistingIssuef(
+// warnPreexistingIssuef adds a warning about a problem that the job would also have in the IsPythonDifference
+// Saltpeter. Users who migrate from that program can then tell that the problem is not new.
+func (r *diagnosticReport) warnPreexistingIssuef(
 	pos sourcePosition, path, hint, format string, args ...any,
-) model.Problem {
-	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.Always = true // the problem is not new
-	r.addProblem(problem)
+) model.Diagnostic {
+	problem := newDiagnostic(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.AlsoInPython = true // the problem is not new
+	r.addDiagnostic(problem)
 	return problem
 }
 
-// addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
-// "backup.targets".
-func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) model.Problem {
-	problem := newProblem(level, pos, path, hint, message)
-	r.addProblem(problem)
+// addDiagnosticAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such
+// as "backup.targets".
+func (r *diagnosticReport) addDiagnosticAt(
+	level string, pos sourcePosition, path, hint, message string,
+) model.Diagnostic {
+	problem := newDiagnostic(level, pos, path, hint, message)
+	r.addDiagnostic(problem)
 	return problem
 }
 
-func newProblem(level string, pos sourcePosition, path, hint, message string) model.Problem {
-	problem := model.Problem{
+func newDiagnostic(level string, pos sourcePosition, path, hint, message string) model.Diagnostic {
+	problem := model.Diagnostic{
 		Line:    pos.line,
 		Col:     pos.col,
 		Len:     pos.length,
@@ -123,9 +126,9 @@ func newProblem(level string, pos sourcePosition, path, hint, message string) mo
 	return problem
 }
 
-// addProblem adds p to the report, unless p is a duplicate or its YAML key already has too many problems. If p is an
+// addDiagnostic adds p to the report, unless p is a duplicate or its YAML key already has too many problems. If p is an
 // error, the error count goes up even when p is left out.
-func (r *problemReport) addProblem(p model.Problem) {
+func (r *diagnosticReport) addDiagnostic(p model.Diagnostic) {
 	if p.Level == LevelError {
 		r.errorCount++
 	}
@@ -134,16 +137,16 @@ func (r *problemReport) addProblem(p model.Problem) {
 	if isDuplicate || r.isFullFor(&p) {
 		return
 	}
-	if r.suppressExcessProblem(p) {
+	if r.suppressExcessDiagnostic(p) {
 		return
 	}
 	r.appendOnce(p)
 }
 
 // appendOnce appends a problem unless the report already has the same message at the same position.
-func (r *problemReport) appendOnce(p model.Problem) {
+func (r *diagnosticReport) appendOnce(p model.Diagnostic) {
 	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
-	if r.seen[key] || !r.admitProblem(&p) {
+	if r.seen[key] || !r.admitDiagnostic(&p) {
 		return
 	}
 	if r.seen == nil {
@@ -154,7 +157,7 @@ func (r *problemReport) appendOnce(p model.Problem) {
 }
 
 // merge adds the problems of another report to r.
-func (r *problemReport) merge(other *problemReport) {
+func (r *diagnosticReport) merge(other *diagnosticReport) {
 	for _, p := range other.problems {
 		r.appendOnce(p)
 	}
@@ -171,7 +174,7 @@ const maxSuggestions = 20
 
 // didYouMean returns a "did you mean" hint that lists the candidates similar to name. It returns "" if none is similar,
 // or after maxSuggestions calls for the same report.
-func didYouMean[V any](r *problemReport, name string, candidates map[string]V) string {
+func didYouMean[V any](r *diagnosticReport, name string, candidates map[string]V) string {
 	r.suggestionCount++
 	if r.suggestionCount > maxSuggestions {
 		return ""
@@ -184,28 +187,28 @@ const maxSuggestionCandidates = 200
 
 // didYouMeanIfFewNames is like didYouMean, but returns "" if there are too many known names to search quickly.
 //
-// Use it when parsing a job. Each job has its own problemReport, so didYouMean's per-report limit on work is not enough
-// when there are thousands of jobs.
-func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
+// Use it when parsing a job. Each job has its own diagnosticReport, so didYouMean's per-report limit on work is not
+// enough when there are thousands of jobs.
+func didYouMeanIfFewNames[V any](r *diagnosticReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""
 	}
 	return didYouMean(r, name, known)
 }
 
-// CondenseProblems shortens a list of problems for a running node to report:
+// CondenseDiagnostics shortens a list of problems for a running node to report:
 //   - Warnings and notes that differ only in their position become one entry, with a count.
-//   - Problems that only point out a difference from the Python Saltpeter are dropped. A configuration check still
-//     shows them.
-func CondenseProblems(problems []model.Problem) []model.Problem {
-	condensed := []model.Problem{}
-	indexByText := map[model.Problem]int{} // index in condensed, by level, message and hint
-	duplicatesByIndex := map[int]int{}     // number of problems merged into each entry of condensed
+//   - Problems that only point out a difference from the IsPythonDifference Saltpeter are dropped. A configuration
+//     check still shows them.
+func CondenseDiagnostics(problems []model.Diagnostic) []model.Diagnostic {
+	condensed := []model.Diagnostic{}
+	indexByText := map[model.Diagnostic]int{} // index in condensed, by level, message and hint
+	duplicatesByIndex := map[int]int{}        // number of problems merged into each entry of condensed
 	for _, p := range problems {
-		if p.Python {
+		if p.IsPythonDifference {
 			continue
 		}
-		text := model.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
+		text := model.Diagnostic{Level: p.Level, Message: p.Message, Hint: p.Hint}
 		index, isDuplicate := indexByText[text]
 		if isDuplicate && p.Level != LevelError {
 			duplicatesByIndex[index]++
@@ -221,8 +224,8 @@ func CondenseProblems(problems []model.Problem) []model.Problem {
 	return condensed
 }
 
-// countProblemsAtLevel returns the number of problems with the given level.
-func countProblemsAtLevel(problems []model.Problem, level string) int {
+// countDiagnosticsAtLevel returns the number of problems with the given level.
+func countDiagnosticsAtLevel(problems []model.Diagnostic, level string) int {
 	n := 0
 	for _, p := range problems {
 		if p.Level == level {
@@ -232,9 +235,9 @@ func countProblemsAtLevel(problems []model.Problem, level string) int {
 	return n
 }
 
-// sortProblems sorts problems by file, line and column.
-func sortProblems(problems []model.Problem) {
-	slices.SortStableFunc(problems, func(a, b model.Problem) int {
+// sortDiagnostics sorts problems by file, line and column.
+func sortDiagnostics(problems []model.Diagnostic) {
+	slices.SortStableFunc(problems, func(a, b model.Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Col, b.Col))
 	})
 }

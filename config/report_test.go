@@ -20,7 +20,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	r := loadYAML(b.String())
 	var got []string
 	errorCount := 0
-	for _, p := range CondenseProblems(r.Problems) {
+	for _, p := range CondenseDiagnostics(r.Diagnostics) {
 		if p.Level == LevelError {
 			errorCount++
 			continue
@@ -36,10 +36,10 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	if !slices.Equal(got, want) || errorCount != 1000 {
 		t.Errorf("%d errors and %q, want 1000 and %q", errorCount, got, want)
 	}
-	if warnings := countProblemsAtLevel(r.Problems, LevelWarning); warnings != 2000 {
+	if warnings := countDiagnosticsAtLevel(r.Diagnostics, LevelWarning); warnings != 2000 {
 		t.Errorf("original problems have %d warnings, want 2000", warnings)
 	}
-	if empty := CondenseProblems([]model.Problem{}); empty == nil || len(empty) > 0 {
+	if empty := CondenseDiagnostics([]model.Diagnostic{}); empty == nil || len(empty) > 0 {
 		t.Errorf("CondenseProblems(empty) = %v, want an empty non-nil slice", empty)
 	}
 }

@@ -40,7 +40,7 @@ func (r settingsReader) readResources() {
 			r.errorf(entry.pos(), path, resourceHint, "is %s", entry.val.describe())
 			continue
 		}
-		r.settings.Resources[entry.name] = model.Resource{Most: slots, Each: perMachine}
+		r.settings.Resources[entry.name] = model.Resource{Slots: slots, PerMachine: perMachine}
 	}
 }
 
@@ -55,7 +55,7 @@ func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 		}
 
 		f, _ := r.lookUpKey("uses")
-		hint := cmp.Or(didYouMeanIfFewNames(r.problemReport, name, s.Resources),
+		hint := cmp.Or(didYouMeanIfFewNames(r.diagnosticReport, name, s.Resources),
 			"write in "+configKey+": resources: {"+name+": 1}")
 		r.reportError(f, hint, "there is no resource %s", replaceUnprintable(name))
 	}

@@ -12,8 +12,8 @@ import (
 func TestResourcesAndUses(t *testing.T) {
 	const settings = "saltpeter_config: {resources: {oracle: 4, heavy: 1 per machine, '*': 100}}\n"
 	r := loadYAML(settings + jobYAML("uses: [oracle, heavy]"))
-	if !r.OK() || r.Settings.Resources["heavy"] != (model.Resource{Most: 1, Each: true}) ||
-		r.Settings.Resources["*"].Most != 100 {
+	if !r.OK() || r.Settings.Resources["heavy"] != (model.Resource{Slots: 1, PerMachine: true}) ||
+		r.Settings.Resources["*"].Slots != 100 {
 		t.Errorf("resources = %+v, want heavy at 1 per machine and * at 100: %s", r.Settings.Resources, r)
 	}
 	if got := mustFindJob(t, r, "j").Uses; !slices.Equal(got, []string{"heavy", "oracle"}) {

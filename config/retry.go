@@ -36,9 +36,9 @@ func (r jobReader) readRetry() {
 	const defaultTimes = 1
 	sub := r.nestedMapReader(f, retryKeys)
 	retry := model.Retry{
-		Times: sub.readInt("times", defaultTimes, minTimes, maxRetries),
-		Delay: sub.readDuration("delay", defaultRetryDelay, minDelay, maxRetryDelay),
-		Lost:  sub.readBool("lost", false),
+		Times:        sub.readInt("times", defaultTimes, minTimes, maxRetries),
+		Delay:        sub.readDuration("delay", defaultRetryDelay, minDelay, maxRetryDelay),
+		IncludesLost: sub.readBool("lost", false),
 	}
 	sub.rejectUnknownKeys("retry", retryKeys)
 	sub.warnEmptyKeys()

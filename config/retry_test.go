@@ -29,7 +29,7 @@ func TestWarningsForCombinedKeys(t *testing.T) {
 	} {
 		r := loadYAML("saltpeter_config: {resources: {db: 1}}\n" +
 			"j: {schedule: '@daily', command: c, targets: a, " + keys + "}")
-		if !r.OK() || len(r.Problems) != min(len(want), 1) || !strings.Contains(r.String(), want) {
+		if !r.OK() || len(r.Diagnostics) != min(len(want), 1) || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
 		}
 	}

@@ -44,7 +44,7 @@ func TestSaltAPI(t *testing.T) {
 		{URL: "https://salt:8000", EAuth: "pam", User: "sp", PasswordFile: "/a", CAFile: "/b"},
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},
 	}
-	if !r.OK() || len(r.Problems) > 0 || !slices.Equal(r.Settings.SaltAPI, want) {
+	if !r.OK() || len(r.Diagnostics) > 0 || !slices.Equal(r.Settings.SaltAPI, want) {
 		t.Errorf("SaltAPI = %+v, want the configured entries and no problems\n%s", r.Settings.SaltAPI, r)
 	}
 	plain, err := json.Marshal(model.DefaultSettings())

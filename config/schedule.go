@@ -289,21 +289,21 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 
 	fields := result.fields
 	return model.Schedule{
-		Sec:      fields.Sec,
-		Min:      fields.Min,
-		Hour:     fields.Hour,
-		Dom:      fields.Dom,
-		Mon:      fields.Mon,
-		Dow:      fields.Dow,
-		Year:     fields.Year,
-		Timezone: input.zone,
-		MatchAny: input.matchAny,
-		Written:  input.expr,
-		Every:    input.every,
-		Except:   input.except,
+		Sec:            fields.Sec,
+		Min:            fields.Min,
+		Hour:           fields.Hour,
+		Dom:            fields.Dom,
+		Mon:            fields.Mon,
+		Dow:            fields.Dow,
+		Year:           fields.Year,
+		Timezone:       input.zone,
+		MatchEitherDay: input.matchAny,
+		AsWritten:      input.expr,
+		Every:          input.every,
+		Except:         input.except,
 
-		LastWorking: strings.Contains(strings.ToUpper(fields.Dom), "LW"),
-		PackedDays:  cronexpr.HasCompressedDays(input.except),
+		UsesLastWorkingDay: strings.Contains(strings.ToUpper(fields.Dom), "LW"),
+		HasCompressedDays:  cronexpr.HasCompressedDays(input.except),
 	}
 }
 

@@ -29,11 +29,11 @@ func (c *scheduleCompiler) compile(input scheduleInput, loc *time.Location) sche
 	}
 
 	options := cronexpr.Options{
-		Location: loc,
-		Or:       input.matchAny,
-		And:      input.matchAll,
-		Every:    input.every,
-		Except:   input.except,
+		Location:    loc,
+		DayMatchOr:  input.matchAny,
+		DayMatchAnd: input.matchAll,
+		Every:       input.every,
+		Except:      input.except,
 	}
 	var result scheduleCompileResult
 	var compiled *cronexpr.Schedule

@@ -66,6 +66,6 @@ func (s *scheduleReader) compileEntries(input scheduleInput, loc *time.Location)
 		return model.Schedule{}
 	}
 
-	schedule.More = strings.Join(more, "\n")
+	schedule.ExtraEntries = strings.Join(more, "\n")
 	return schedule
 }

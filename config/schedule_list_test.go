@@ -15,7 +15,7 @@ func loadSchedule(value string) *Result {
 
 func TestScheduleListSharesZoneAndDaysOff(t *testing.T) {
 	r := loadSchedule("['30 8 * * mon-fri', '0 11 * * *', '0 11 * * sat']\n  timezone: Asia/Tokyo\n  except: 3 jan")
-	if len(r.Problems) > 0 {
+	if len(r.Diagnostics) > 0 {
 		t.Fatal(r)
 	}
 
@@ -52,7 +52,7 @@ func TestScheduleListProblems(t *testing.T) {
 	} {
 		r := loadSchedule(tt.value)
 
-		if len(r.Problems) != 1 || r.Problems[0].Path != tt.path || !strings.Contains(r.String(), tt.want) {
+		if len(r.Diagnostics) != 1 || r.Diagnostics[0].Path != tt.path || !strings.Contains(r.String(), tt.want) {
 			t.Errorf("%s: got %s, want one problem at %s with %q", tt.value, r, tt.path, tt.want)
 		}
 	}

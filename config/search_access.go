@@ -16,7 +16,7 @@ const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/sal
 // readSearchCredentials reads the login and TLS options for Elasticsearch or OpenSearch from the given configuration
 // key. serverURLs is a comma-separated list. If any of the URLs uses http://, it warns that the secret is sent
 // unencrypted.
-func (r settingsReader) readSearchCredentials(key, serverURLs string) (access model.SearchAccess) {
+func (r settingsReader) readSearchCredentials(key, serverURLs string) (access model.DestinationAuth) {
 	f, ok := r.lookUpKey(key)
 	if !ok {
 		return access
@@ -42,8 +42,8 @@ func (r settingsReader) readSearchCredentials(key, serverURLs string) (access mo
 // readCredentials reads the login and TLS options for an external service, such as a search server or a webhook. The
 // login is either a user and password, or a token. tokenPrefix names the token's keys: for "api_key", they are
 // api_key_file and api_key_env. userHint is shown if the user name is invalid.
-func (r *mapReader) readCredentials(tokenPrefix, userHint string) model.SearchAccess {
-	access := model.SearchAccess{
+func (r *mapReader) readCredentials(tokenPrefix, userHint string) model.DestinationAuth {
+	access := model.DestinationAuth{
 		PasswordFile: r.readAbsolutePath("password_file"),
 		APIKeyFile:   r.readAbsolutePath(tokenPrefix + "_file"),
 		CAFile:       r.readAbsolutePath("ca_file"),
@@ -67,7 +67,7 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) model.SearchAc
 
 // checkCredentials reports an error at f if the credentials are incomplete or ambiguous. Credentials are optional. If
 // present, they must be either a user and a password, or a token. The password or token must have exactly one source.
-func (r *mapReader) checkCredentials(f yamlField, access *model.SearchAccess, tokenPrefix string) {
+func (r *mapReader) checkCredentials(f yamlField, access *model.DestinationAuth, tokenPrefix string) {
 	sources := countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv)
 	hasUser := access.User != ""
 	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""

@@ -10,7 +10,7 @@ import (
 func TestSearchAccess(t *testing.T) {
 	const server = "saltpeter_config: {elasticsearch: ['https://a:9200', 'https://b:9200'], elasticsearch_access: "
 	r := loadYAML(server + "{user: x, password_env: P, ca_file: /ca}}\n")
-	want := model.SearchAccess{User: "x", PasswordEnv: "P", CAFile: "/ca"}
+	want := model.DestinationAuth{User: "x", PasswordEnv: "P", CAFile: "/ca"}
 	if !r.OK() || r.Settings.ElasticsearchAccess != want ||
 		r.Settings.Elasticsearch != "https://a:9200,https://b:9200" {
 		t.Errorf("ElasticsearchAccess = %+v, want the configured access and both servers\n%s",

@@ -62,7 +62,7 @@ func (r jobReader) readSecret(entry yamlField) {
 // readSecretSource parses the setting that tells machines where to find a secret. The source is a dedicated file, a
 // file of environment variables, or Salt's pillar data.
 func (r jobReader) readSecretSource(entry yamlField, path string) model.Secret {
-	sub := newMapReader(r.problemReport, entry.val, path)
+	sub := newMapReader(r.diagnosticReport, entry.val, path)
 	sub.secret = true // keeps the values out of error messages
 	secret := model.Secret{
 		File:    sub.readString("file", ""),

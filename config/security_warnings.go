@@ -30,28 +30,28 @@ func (r settingsReader) warnInsecureSettings() {
 	}
 }
 
-// apiListensBeyondLoopback reports whether the settings let other hosts reach the API.
+// apiListensBeyondLoopback reports whether the settings let other hosts reach the ExposeAPI.
 func (r settingsReader) apiListensBeyondLoopback() bool {
-	// The API is served on the network only if the api_ws setting is on.
-	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
+	// The ExposeAPI is served on the network only if the api_ws setting is on.
+	return r.settings.APIOnNetwork && !isLoopback(r.settings.APIBind)
 }
 
-// SecurityWarnings returns warnings if this node opens its API to the network while the cluster settings s allow access
-// without a token.
-func (n *Node) SecurityWarnings(s model.Settings) []model.Problem {
-	if s.APIWS {
-		// The cluster settings open the API themselves, so loading them has already produced the warnings.
+// SecurityWarnings returns warnings if this node opens its ExposeAPI to the network while the cluster settings s allow
+// access without a token.
+func (n *Node) SecurityWarnings(s model.Settings) []model.Diagnostic {
+	if s.APIOnNetwork {
+		// The cluster settings open the ExposeAPI themselves, so loading them has already produced the warnings.
 		return nil
 	}
-	opensAPI := n.isSet("api") && n.API
+	opensAPI := n.isSet("api") && n.ExposeAPI
 	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
 	if !opensAPI || bindsLoopback {
 		return nil
 	}
 
-	var warnings []model.Problem
+	var warnings []model.Diagnostic
 	warn := func(setting, allowedAction string) {
-		warnings = append(warnings, model.Problem{
+		warnings = append(warnings, model.Diagnostic{
 			File:    n.SettingSource("api"),
 			Level:   LevelWarning,
 			Hint:    "remove one of the two, and give people tokens",

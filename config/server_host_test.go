@@ -44,7 +44,7 @@ func TestInvalidServerHostIsOnlyWarning(t *testing.T) {
 	if !r.OK() || r.Counts.Warnings != 2 {
 		t.Fatal(r)
 	}
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		if !strings.Contains(p.Hint, "HOST:PORT") || p.Line == 0 {
 			t.Errorf("problem = %+v, want a line number and a HOST:PORT hint", p)
 		}

@@ -73,9 +73,9 @@ func (l *loader) readSettings(section *yamlValue, channels []model.Channel) *set
 		section = &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	}
 
-	r := settingsReader{newMapReader(&l.problemReport, section, configKey), s}
-	s.Written = section.toJSON()
-	r.owner = &textOwner{path: configKey, written: (*json.RawMessage)(&s.Written)}
+	r := settingsReader{newMapReader(&l.diagnosticReport, section, configKey), s}
+	s.AsWritten = section.toJSON()
+	r.owner = &textOwner{path: configKey, written: (*json.RawMessage)(&s.AsWritten)}
 	l.detectLegacyConfig(section)
 	r.readAll()
 	s.calendars = l.readCalendars(r.mapReader)
@@ -129,10 +129,10 @@ func (r settingsReader) readGeneralSettings() {
 	s.APIRead = r.readChoice("api_read", "token", "open")
 	s.WrapperIdentity = r.readChoice("wrapper_identity", model.IdentitySaltKey, model.IdentityToken)
 
-	// Standby wrappers stay connected and wait for the next run. The settings store the opposite flag, NoneWaits.
-	standbyByDefault := !s.NoneWaits
+	// Standby wrappers stay connected and wait for the next run. The settings store the opposite flag, DisableStandby.
+	standbyByDefault := !s.DisableStandby
 	useStandbyWrappers := r.readBool("waiting_wrappers", standbyByDefault)
-	s.NoneWaits = !useStandbyWrappers
+	s.DisableStandby = !useStandbyWrappers
 
 	s.SaltLaunch = r.readChoice("salt_launch", model.SaltLaunchRunAll, model.SaltLaunchModule)
 	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != model.LauncherSalt {

@@ -12,7 +12,7 @@ import (
 // readListenAddresses reads the addresses and ports on which nodes listen for API clients and for wrappers.
 func (r settingsReader) readListenAddresses() {
 	s := r.settings
-	s.APIWS = r.readBool("api_ws", s.APIWS)
+	s.APIOnNetwork = r.readBool("api_ws", s.APIOnNetwork)
 	s.APIPort = r.readInt("api_ws_port", s.APIPort, 1, maxPort)
 	s.WrapperPort = r.readInt("machines_ws_port", s.WrapperPort, 1, maxPort)
 	s.APIBind = r.readAddress("api_ws_bind_addr", s.APIBind)

@@ -9,8 +9,8 @@ import (
 func TestShadow(t *testing.T) {
 	const job = "j: {schedule: never, command: c, targets: a}\n"
 	for text, c := range map[string]struct {
-		shadow      bool
-		wantProblem string
+		shadow         bool
+		wantDiagnostic string
 	}{
 		"saltpeter_config: {shadow: true}":                   {true, ""},
 		"saltpeter_config: {shadow: true, taken_over: [db]}": {true, ""},
@@ -22,12 +22,12 @@ func TestShadow(t *testing.T) {
 	} {
 		r := new(parseCache).load([]File{{"db.yaml", []byte(job + text)}}, nil)
 		var problems []string
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			problems = append(problems, p.String())
 		}
 		got := strings.Join(problems, "\n")
 		if r.Settings.Shadow != c.shadow ||
-			!strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
+			!strings.Contains(got, c.wantDiagnostic) || (c.wantDiagnostic == "" && got != "") {
 			t.Errorf("%s: unexpected result: Shadow = %v, problems = %s", text, r.Settings.Shadow, got)
 		}
 	}

@@ -42,8 +42,8 @@ func TestShellJobsWithoutProblems(t *testing.T) {
 		"shell: pwsh\ncommand: |\n  pg_dump app | gzip > a.gz\n  exit 3\ncwd: /srv",
 		"shell: pwsh\ncommand: $DAY = $env:DAY; Remove-Item $DAY\nparameters: {DAY: '.*'}",
 	} {
-		if r := loadYAML("j:\n  schedule: never\n  targets: '*'\n" + indent(keys)); len(r.Problems) > 0 {
-			t.Errorf("%q: problems = %+v, want none", keys, r.Problems)
+		if r := loadYAML("j:\n  schedule: never\n  targets: '*'\n" + indent(keys)); len(r.Diagnostics) > 0 {
+			t.Errorf("%q: problems = %+v, want none", keys, r.Diagnostics)
 		}
 	}
 }

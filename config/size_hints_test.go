@@ -22,7 +22,7 @@ func TestSizeErrorsNameTheLargeKey(t *testing.T) {
 			"saltpeter_notify: {ops: {email: [" + list(addresses) + "]}}",
 		"its largest key is except": "k: {schedule: '@daily', targets: m, command: c, except: [" + list(dates) + "]}",
 	} {
-		if r := loadYAML(text + "\n" + jobYAML("")); r.OK() || !strings.Contains(r.Problems[0].String(), want) {
+		if r := loadYAML(text + "\n" + jobYAML("")); r.OK() || !strings.Contains(r.Diagnostics[0].String(), want) {
 			t.Errorf("got %.300s\nwant %s", r, want)
 		}
 	}

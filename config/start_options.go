@@ -28,9 +28,9 @@ func (r jobReader) readStopAfterFailures() {
 	const fallback, minMachines = 0, 1 // an invalid value sets no limit
 	text, _ := f.val.pythonStr()
 	if strings.HasSuffix(strings.TrimSpace(text), "%") {
-		r.job.StopAfter.Share = r.readPercentage("stop_after_failures", fallback)
+		r.job.StopAfterFailures.Share = r.readPercentage("stop_after_failures", fallback)
 	} else {
-		r.job.StopAfter.Machines = r.readInt("stop_after_failures", fallback, minMachines, maxMachines)
+		r.job.StopAfterFailures.Machines = r.readInt("stop_after_failures", fallback, minMachines, maxMachines)
 	}
 
 	// The limit matters only if some machines start later than others: in a later batch, after waiting for a shared
@@ -63,7 +63,7 @@ func (r jobReader) readSplay() {
 func (r jobReader) warnRiskyOverlapReplace() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")
-	if !ok || j.Queue != model.QueueReplace {
+	if !ok || j.OverlapAction != model.QueueReplace {
 		return
 	}
 
@@ -76,7 +76,7 @@ func (r jobReader) warnRiskyOverlapReplace() {
 	case j.Splay > 0 && alwaysRecursWithin(&j.Schedule, j.Splay):
 		r.warn(f, "make splay shorter, or write overlap: wait",
 			"never starts on some machines: the next run replaces them during their splay delay")
-	case j.StopAfter != (model.MachineLimit{}):
+	case j.StopAfterFailures != (model.MachineLimit{}):
 		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
 			"can kill commands without replacing them: stop_after_failures may end the new run early")
 	}

@@ -45,7 +45,7 @@ func TestRejectIgnored(t *testing.T) {
 			result := Load(dir)
 			wasValid := result.OK()
 
-			result.RejectIgnored()
+			result.TreatIgnoredAsErrors()
 
 			if !wasValid || result.OK() == tt.isRejected {
 				t.Errorf("valid before: %t, after: %t\n%s", wasValid, result.OK(), result)

@@ -30,7 +30,7 @@ const (
 type syntaxErrorRecoverer struct {
 	*sourceFile             // the working copy; lines are blanked, never removed
 	original    *sourceFile // the unchanged file, which problems refer to
-	rep         *problemReport
+	rep         *diagnosticReport
 	budget      int             // number of bytes that may still be parsed
 	errorCount  int             // number of syntax errors reported so far
 	anchors     map[string]bool // the YAML anchors (&name) seen so far; false if their entry was blanked

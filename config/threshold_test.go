@@ -18,11 +18,11 @@ func TestJobThresholds(t *testing.T) {
 		"success: 100%":                 {0, 0},
 	} {
 		r := loadYAML(jobYAML(keys))
-		if !r.OK() || len(r.Problems) > 0 {
+		if !r.OK() || len(r.Diagnostics) > 0 {
 			t.Errorf("%s: unexpected problems: %s", keys, r)
 			continue
 		}
-		if got := [2]model.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; got != want {
+		if got := [2]model.Share{r.Jobs[0].MaxUnreachable, r.Jobs[0].MinSuccess}; got != want {
 			t.Errorf("%s: thresholds = %v, want %v", keys, got, want)
 		}
 	}
@@ -34,7 +34,7 @@ func TestJobThresholds(t *testing.T) {
 		"success: 101%":      "such as 95%",
 		"success: 0%":        "machines that are down, use unreachable: ignore",
 	} {
-		if r := loadYAML(jobYAML(keys)); len(r.Problems) != 1 || r.OK() || !strings.Contains(r.String(), hint) {
+		if r := loadYAML(jobYAML(keys)); len(r.Diagnostics) != 1 || r.OK() || !strings.Contains(r.String(), hint) {
 			t.Errorf("%s: want one error with the hint %q, got: %s", keys, hint, r)
 		}
 	}
@@ -48,7 +48,7 @@ func TestJobThresholdsInheritClusterDefaults(t *testing.T) {
 		"unreachable: 5%":                  {500, 9000},
 	} {
 		r := loadYAML(config + jobYAML(keys))
-		if got := [2]model.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; !r.OK() || got != want {
+		if got := [2]model.Share{r.Jobs[0].MaxUnreachable, r.Jobs[0].MinSuccess}; !r.OK() || got != want {
 			t.Errorf("%s: thresholds = %v, want %v; %s", keys, got, want, r)
 		}
 	}

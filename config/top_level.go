@@ -50,9 +50,9 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 		var own parsedFile
 		own.reportNonJob(f)
 		for i := range own.problems {
-			own.problems[i].Ignored = !isUsedTemplate(f)
+			own.problems[i].HasNoEffect = !isUsedTemplate(f)
 		}
-		p.merge(&own.problemReport)
+		p.merge(&own.diagnosticReport)
 		p.suspectTyposInNonJob(f)
 	}
 }

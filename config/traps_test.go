@@ -10,7 +10,7 @@ import (
 func assertOneWarning(t *testing.T, keys, want string) {
 	t.Helper()
 	r := loadYAML("j:\n  targets: '*'\n" + indent(keys))
-	r.RejectIgnored()
+	r.TreatIgnoredAsErrors()
 	if !r.OK() || r.Counts.Warnings != min(len(want), 1) || !strings.Contains(r.String(), want) {
 		t.Errorf("%s\ngot %swant %q", keys, r, want)
 	}

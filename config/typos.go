@@ -59,7 +59,7 @@ func writtenKeys(written json.RawMessage) (values map[string]json.RawMessage) {
 
 // suspectedTypo is ignored text that may be a mistake.
 type suspectedTypo struct {
-	problem          model.Problem // the error to report if it is one
+	problem          model.Diagnostic // the error to report if it is one
 	switchesOff      func(active *activeConfig, files *Result) bool
 	hidesMaintenance bool
 }
@@ -81,34 +81,34 @@ func (r *Result) CheckAgainst(
 
 	// An error takes the place of the warnings at its position.
 	checked := *r
-	checked.suspects, checked.Problems = nil, nil
-	placeOf := func(p model.Problem) problemDedupKey {
+	checked.suspects, checked.Diagnostics = nil, nil
+	placeOf := func(p model.Diagnostic) problemDedupKey {
 		return problemDedupKey{file: p.File, line: p.Line, col: p.Col}
 	}
 	reported := make(map[problemDedupKey]bool)
 	for _, s := range r.suspects {
 		message := problemDedupKey{message: s.problem.Message} // thousands of jobs may name the same channel
-		isReported := reported[placeOf(s.problem)] || reported[message] || len(checked.Problems) >= maxSuspectErrors
+		isReported := reported[placeOf(s.problem)] || reported[message] || len(checked.Diagnostics) >= maxSuspectErrors
 		if (isReported && !s.hidesMaintenance) || !s.switchesOff(active, r) {
 			continue
 		}
-		checked.MaintenanceWhole = checked.MaintenanceWhole && !s.hidesMaintenance
+		checked.IsMaintenanceComplete = checked.IsMaintenanceComplete && !s.hidesMaintenance
 		if !isReported {
 			reported[placeOf(s.problem)] = true
 			reported[message] = s.problem.Level == LevelError
 			s.problem.Level = LevelError
-			checked.Problems = append(checked.Problems, s.problem)
+			checked.Diagnostics = append(checked.Diagnostics, s.problem)
 		}
 	}
-	if len(checked.Problems) == 0 {
+	if len(checked.Diagnostics) == 0 {
 		return r
 	}
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		if p.Level == LevelError || !reported[placeOf(p)] {
-			checked.Problems = append(checked.Problems, p)
+			checked.Diagnostics = append(checked.Diagnostics, p)
 		}
 	}
-	sortProblems(checked.Problems)
+	sortDiagnostics(checked.Diagnostics)
 	checked.updateCounts()
 	return &checked
 }
@@ -121,27 +121,27 @@ func (r *Result) findRemovedJobs(active *activeConfig) (removed []map[string]jso
 		if !r.removesJob(active, j.Name) || len(removed) == maxRemovedJobs {
 			continue
 		}
-		if job, ok := active.job(j.Name); ok && len(job.Written) > 0 {
-			removed = append(removed, writtenKeys(job.Written))
+		if job, ok := active.job(j.Name); ok && len(job.AsWritten) > 0 {
+			removed = append(removed, writtenKeys(job.AsWritten))
 		}
 	}
 	return removed
 }
 
 // suspect records a problem that becomes an error if isError returns true.
-func (r *problemReport) suspect(problem model.Problem, isError func(*activeConfig, *Result) bool) {
+func (r *diagnosticReport) suspect(problem model.Diagnostic, isError func(*activeConfig, *Result) bool) {
 	r.suspects = append(r.suspects, suspectedTypo{problem: problem, switchesOff: isError})
 }
 
 // suspectTypo records ignored text at pos, which becomes an error if switchesOff returns true.
-func (r *problemReport) suspectTypo(
+func (r *diagnosticReport) suspectTypo(
 	pos sourcePosition, path, hint, message string, switchesOff func(*activeConfig, *Result) bool,
 ) {
-	r.suspect(newProblem(LevelError, pos.redacted(), path, hint, replaceUnprintable(message)), switchesOff)
+	r.suspect(newDiagnostic(LevelError, pos.redacted(), path, hint, replaceUnprintable(message)), switchesOff)
 }
 
 // suspectBlankFile records that a file has neither keys nor comments, as after a template that has failed.
-func (r *problemReport) suspectBlankFile(src *sourceFile) {
+func (r *diagnosticReport) suspectBlankFile(src *sourceFile) {
 	if slices.ContainsFunc(src.lines, func(line string) bool { return strings.Contains(line, "#") }) {
 		return
 	}
@@ -157,7 +157,7 @@ var jobDefiningKeys = append([]string{"schedule", "after", "after_failure", "com
 	requiredScheduleFields...)
 
 // suspectMisspelledJob looks for a misspelled key that keeps the top-level entry f from being a job.
-func (r *problemReport) suspectMisspelledJob(f yamlField) {
+func (r *diagnosticReport) suspectMisspelledJob(f yamlField) {
 	missing := missingKeys(f.val, jobDefiningKeys...)
 	for _, field := range f.val.fields {
 		intended := intendedKey(field.name, missing)
@@ -173,7 +173,7 @@ func (r *problemReport) suspectMisspelledJob(f yamlField) {
 		isTemplate := f.hasDisablingPrefix() || f.val.isMergeSource || field.hasDisablingPrefix()
 		if !isTemplate && len(missingJobKeys(f.val)) == 0 && !slices.Contains(requiredScheduleFields, intended) &&
 			len(missingKeys(f.val, requiredScheduleFields...)) == len(requiredScheduleFields) {
-			r.markMisreadEntry(newProblem(LevelWarning, field.key.pos(), joinPath(f.name, field.name),
+			r.markMisreadEntry(newDiagnostic(LevelWarning, field.key.pos(), joinPath(f.name, field.name),
 				"write "+intended+"; to keep the entry without a job, begin its name with a dot",
 				replaceUnprintable(f.name+" would never run: "+field.name+" is not a key of a job")))
 		}
@@ -195,7 +195,7 @@ func (r jobReader) suspectMisspelledKey(f yamlField, intended string) {
 			if !isActive {
 				return false
 			}
-			before, after := writtenKeys(activeJob.Written), writtenKeys(job.Written)
+			before, after := writtenKeys(activeJob.AsWritten), writtenKeys(job.AsWritten)
 			return before[f.name] == nil && before[intended] != nil && !bytes.Equal(before[intended], after[intended])
 		})
 }
@@ -212,12 +212,13 @@ func (r jobReader) suspectLostName() {
 		func(active *activeConfig, _ *Result) bool {
 			var before json.RawMessage
 			if activeJob, isActive := active.job(job.Name); isActive {
-				before = activeJob.Written
+				before = activeJob.AsWritten
 			}
 			return slices.ContainsFunc(active.removedJobs(), func(removed map[string]json.RawMessage) bool {
-				isRenamed := len(writtenKeys(job.Written)) == len(removed) &&
+				isRenamed := len(writtenKeys(job.AsWritten)) == len(removed) &&
 					(!repeatsKey || len(active.removedJobs()) == 1)
-				return hasAllKeys(job.Written, removed) && !hasAllKeys(before, removed) && (before != nil || !isRenamed)
+				return hasAllKeys(job.AsWritten, removed) && !hasAllKeys(before, removed) &&
+					(before != nil || !isRenamed)
 			})
 		})
 }
@@ -244,7 +245,7 @@ func (r jobReader) suspectIndentedJob(f yamlField) {
 				return false
 			}
 			if activeJob, isActive := active.job(job.Name); isActive {
-				return writtenKeys(activeJob.Written)[f.name] == nil
+				return writtenKeys(activeJob.AsWritten)[f.name] == nil
 			}
 			return hasKeys // a renamed job may have had any other key before
 		})
@@ -269,15 +270,15 @@ func namesUnderMaintenance(_ *model.Settings, m model.FileMaintenance) []string 
 }
 
 func groupsWithOwnChannels(s *model.Settings, _ model.FileMaintenance) []string {
-	return slices.Collect(maps.Keys(writtenKeys(writtenKeys(s.Written)["notify"])))
+	return slices.Collect(maps.Keys(writtenKeys(writtenKeys(s.AsWritten)["notify"])))
 }
 
 // suspectMaintenance records that f is ignored, although it may be meant as saltpeter_maintenance.
-func (r *problemReport) suspectMaintenance(f yamlField) {
+func (r *diagnosticReport) suspectMaintenance(f yamlField) {
 	if !hasMaintenanceKey(f.val) {
 		return
 	}
-	ignored, _ := readMaintenance(new(problemReport), []yamlField{f}, validMaintenanceNames{})
+	ignored, _ := readMaintenance(new(diagnosticReport), []yamlField{f}, validMaintenanceNames{})
 	r.suspectTypo(f.key.pos(), f.name, "write "+maintenanceKey+" at the left margin; to end the maintenance, delete it",
 		"would end active maintenance: "+f.name+" is ignored here",
 		func(active *activeConfig, files *Result) bool {
@@ -300,13 +301,13 @@ func dropsAny(names, before, after []string) bool {
 }
 
 // suspectSetting records that f is ignored, although it may be meant as the setting intended.
-func (r *problemReport) suspectSetting(f yamlField, path, intended string) {
+func (r *diagnosticReport) suspectSetting(f yamlField, path, intended string) {
 	if f.hasDisablingPrefix() {
 		return
 	}
 	hasSetting := func(s *model.Settings) bool {
 		var written map[string]any
-		return json.Unmarshal(s.Written, &written) == nil && written[intended] != nil
+		return json.Unmarshal(s.AsWritten, &written) == nil && written[intended] != nil
 	}
 	r.suspectTypo(f.key.pos(), path, "write "+intended+" in "+configKey+"; to drop the setting, delete this key",
 		"would drop the active setting "+intended+": "+path+" is ignored",

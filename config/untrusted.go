@@ -30,12 +30,12 @@ const (
 	jobBytes       = 1024
 )
 
-// ParseUntil is like [Parse], but stops early when ctx is done. The caller must then discard the result.
-func ParseUntil(ctx context.Context, files []File) *Result {
+// ParseContext is like [Parse], but stops early when ctx is done. The caller must then discard the result.
+func ParseContext(ctx context.Context, files []File) *Result {
 	return (&parseCache{done: ctx.Done()}).parse(files)
 }
 
-// ParseUntrusted is like [ParseUntil], but looks up none of the paths and host names in the files. The result then
+// ParseUntrusted is like [ParseContext], but looks up none of the paths and host names in the files. The result then
 // reveals nothing about this host, but must not be activated. Its problems are limited in number.
 func ParseUntrusted(ctx context.Context, files []File) *Result {
 	samples := slices.Clone(files)
@@ -47,7 +47,7 @@ func ParseUntrusted(ctx context.Context, files []File) *Result {
 		}
 		values += estimateValues(f.Data)
 		if values > maxUntrustedValues {
-			return resultOfFailedLoad(model.Problem{
+			return resultOfFailedLoad(model.Diagnostic{
 				File: f.Name, Level: LevelError, Hint: "use an admin's token",
 				Message: "the files have too many keys and values for a preview: over 4 million, by a rough count",
 			}, files, nil)
@@ -104,11 +104,11 @@ func firstEntries(data []byte) []byte {
 // untrustedUsage counts toward the limits for untrusted files, in bytes.
 type untrustedUsage struct{ errors, ignored, warnings, notes, expansion int }
 
-func (u *untrustedUsage) counterFor(p *model.Problem) *int {
+func (u *untrustedUsage) counterFor(p *model.Diagnostic) *int {
 	switch {
 	case p.Level == LevelError:
 		return &u.errors
-	case p.Ignored:
+	case p.HasNoEffect:
 		return &u.ignored
 	case p.Level == LevelWarning:
 		return &u.warnings
@@ -117,35 +117,36 @@ func (u *untrustedUsage) counterFor(p *model.Problem) *int {
 	}
 }
 
-func (r *problemReport) isFullFor(p *model.Problem) bool {
+func (r *diagnosticReport) isFullFor(p *model.Diagnostic) bool {
 	return r.isUntrusted && *r.usage.counterFor(p) > maxUntrustedMessageBytes
 }
 
-// admitProblem reports whether the report has room for p. It turns the last problem that fits into a notice.
-func (r *problemReport) admitProblem(p *model.Problem) bool {
+// admitDiagnostic reports whether the report has room for p. It turns the last problem that fits into a notice.
+func (r *diagnosticReport) admitDiagnostic(p *model.Diagnostic) bool {
 	if r.isFullFor(p) {
 		return false
 	}
 	used := r.usage.counterFor(p)
 	*used += problemBytes + len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + len(p.Source)
 	if r.isFullFor(p) {
-		*p = model.Problem{
-			File: p.File, Line: p.Line, Col: p.Col, Level: p.Level, Ignored: p.Ignored, Python: p.Python,
-			Message: "further problems are not shown", Hint: "spctl config check shows them all",
+		*p = model.Diagnostic{
+			File: p.File, Line: p.Line, Col: p.Col, Level: p.Level, HasNoEffect: p.HasNoEffect,
+			IsPythonDifference: p.IsPythonDifference,
+			Message:            "further problems are not shown", Hint: "spctl config check shows them all",
 		}
 	}
 	return true
 }
 
 func estimateJobBytes(j *model.Job) int {
-	return jobBytes*(1+strings.Count(j.Schedule.More, "\n")) + 2*len(j.Written) + len(j.Schedule.Except)
+	return jobBytes*(1+strings.Count(j.Schedule.ExtraEntries, "\n")) + 2*len(j.AsWritten) + len(j.Schedule.Except)
 }
 
 // addExpansion counts the memory for a part of the named file, and reports an error when it passes the limit.
-func (r *problemReport) addExpansion(file string, bytes int) {
+func (r *diagnosticReport) addExpansion(file string, bytes int) {
 	r.usage.expansion += bytes
 	if r.isUntrusted && r.usage.expansion > maxUntrustedExpansion {
-		r.addProblem(model.Problem{
+		r.addDiagnostic(model.Diagnostic{
 			File: file, Level: LevelError, Hint: "use an admin's token",
 			Message: "the files expand to more than " + units.FormatSize(maxUntrustedExpansion),
 		})
@@ -153,7 +154,7 @@ func (r *problemReport) addExpansion(file string, bytes int) {
 }
 
 // mustStop reports whether nobody waits for the result, or untrusted files have too many errors to read on.
-func (r *problemReport) mustStop() bool {
+func (r *diagnosticReport) mustStop() bool {
 	select {
 	case <-r.done:
 		return true

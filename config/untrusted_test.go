@@ -33,14 +33,14 @@ func TestUntrustedFilesGetFewMessagesAndTheSameVerdict(t *testing.T) {
 
 			got, full := ParseUntrusted(t.Context(), files), Parse(files)
 
-			if len(got.Problems) > n/3 || !strings.Contains(got.String(), "further problems are not shown") {
-				t.Errorf("got %d of %d problems, want fewer and a notice", len(got.Problems), len(full.Problems))
+			if len(got.Diagnostics) > n/3 || !strings.Contains(got.String(), "further problems are not shown") {
+				t.Errorf("got %d of %d problems, want fewer and a notice", len(got.Diagnostics), len(full.Diagnostics))
 			}
 			if got.OK() != full.OK() || (got.OK() && len(got.Jobs) != len(full.Jobs)) {
 				t.Errorf("got %s, want the verdict of %s", got.Summary(), full.Summary())
 			}
-			got.RejectIgnored()
-			full.RejectIgnored()
+			got.TreatIgnoredAsErrors()
+			full.TreatIgnoredAsErrors()
 			if got.OK() != full.OK() {
 				t.Errorf("a strict check passes: %v, want %v", got.OK(), full.OK())
 			}
@@ -112,7 +112,7 @@ func TestParseStopsWhenNobodyWaits(t *testing.T) {
 	cancel()
 	files := []File{{"a.yaml", []byte("j: {schedule: never, targets: a, command: b}")}}
 
-	if got := len(ParseUntrusted(ctx, files).Jobs) + len(ParseUntil(ctx, files).Jobs); got != 0 {
+	if got := len(ParseUntrusted(ctx, files).Jobs) + len(ParseContext(ctx, files).Jobs); got != 0 {
 		t.Errorf("%d jobs were read, want none", got)
 	}
 }
@@ -122,7 +122,7 @@ func TestUntrustedFilesGetNoSlowCheckOfDefault(t *testing.T) {
 		text := "j: {schedule: never, targets: a, command: b, parameters: {N: 'x{1000}'}, env: {N: " +
 			strings.Repeat("a", size) + "}}"
 		if r := ParseUntrusted(t.Context(), []File{{"a.yaml", []byte(text)}}); r.OK() == isChecked {
-			t.Errorf("a wrong default of %d bytes: %v", size, r.Problems)
+			t.Errorf("a wrong default of %d bytes: %v", size, r.Diagnostics)
 		}
 	}
 }

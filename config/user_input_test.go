@@ -74,7 +74,7 @@ func TestStringKeysKeepTextAsWritten(t *testing.T) {
 func TestNullValues(t *testing.T) {
 	for _, input := range []string{"", "~", "null", "Null", "NULL"} {
 		r := loadYAML(jobYAML("env: {A: " + input + "}"))
-		if !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Problems) != 1 {
+		if !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Diagnostics) != 1 {
 			t.Errorf("env value %q: got %v, want it kept as written, with one problem", input, r)
 		}
 		r = loadYAML(jobYAML("user: " + input))
@@ -92,7 +92,7 @@ func TestNullValues(t *testing.T) {
 			}
 		}
 		r = loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n")
-		if r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
+		if r.OK() || !strings.Contains(r.Diagnostics[0].Message, "is empty") {
 			t.Errorf("schedule %q: got %s, want an \"is empty\" error", input, r)
 		}
 	}
@@ -117,7 +117,7 @@ func TestProblemsOmitSecretValues(t *testing.T) {
 		"saltpeter_config: {elasticsearch: ['http://a', 'a:74711@ x']}\n",
 	} {
 		r := loadYAML(text)
-		if len(r.Problems) == 0 || strings.Contains(r.String(), "74711") {
+		if len(r.Diagnostics) == 0 || strings.Contains(r.String(), "74711") {
 			t.Errorf("%s: want problems that omit the secret; got\n%s", text, r)
 		}
 	}
@@ -213,10 +213,10 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 	} {
 		r := loadYAML(c.text)
 		var problems strings.Builder
-		for _, p := range r.Problems {
+		for _, p := range r.Diagnostics {
 			problems.WriteString(p.String() + "\n")
 		}
-		if (c.want == "" && len(r.Problems) > 0) || !strings.Contains(problems.String(), c.want) {
+		if (c.want == "" && len(r.Diagnostics) > 0) || !strings.Contains(problems.String(), c.want) {
 			t.Errorf("%s: got\n%swant %q", name, problems.String(), c.want)
 		}
 		if !r.OK() {
@@ -265,9 +265,9 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 		"targets: or-1": "",
 	} {
 		r := loadYAML("j:\n  schedule: never\n  command: c\n" + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
-			(want != "" && !strings.Contains(r.Problems[0].Hint, want)) {
-			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
+		if !r.OK() || (len(r.Diagnostics) > 0) != (want != "") ||
+			(want != "" && !strings.Contains(r.Diagnostics[0].Hint, want)) {
+			t.Errorf("%s: got %v, want %q", keys, r.Diagnostics, want)
 		}
 	}
 	r := loadYAML("j: {schedule: never, command: c, targets: [web-1, db-1]}\n")
@@ -276,8 +276,8 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 	}
 }
 
-// Files that worked with the Python Saltpeter still load. Differences in behavior are notes, or warnings if the files
-// were written for the Python Saltpeter.
+// Files that worked with the IsPythonDifference Saltpeter still load. Differences in behavior are notes, or warnings if
+// the files were written for the IsPythonDifference Saltpeter.
 func TestLoadReportsDifferencesFromPython(t *testing.T) {
 	for keys, want := range map[string]string{
 		`command: find . -name \*.tmp`:   "doubled the backslashes",
@@ -297,14 +297,14 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 			text += "  command: c\n"
 		}
 		r := loadYAML(text + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
-			(want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote ||
-				!r.Problems[0].Python)) {
-			t.Errorf("%s: got %v, want a Python compatibility note with %q (none if empty)", keys, r.Problems, want)
+		if !r.OK() || (len(r.Diagnostics) > 0) != (want != "") ||
+			(want != "" && (!strings.Contains(r.Diagnostics[0].Message, want) || r.Diagnostics[0].Level != LevelNote ||
+				!r.Diagnostics[0].IsPythonDifference)) {
+			t.Errorf("%s: got %v, want a Python compatibility note with %q (none if empty)", keys, r.Diagnostics, want)
 		}
 		r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys))
-		if want != "" && r.Problems[0].Level != LevelWarning {
-			t.Errorf("%s in a Python-style file: problems = %v, want a warning", keys, r.Problems)
+		if want != "" && r.Diagnostics[0].Level != LevelWarning {
+			t.Errorf("%s in a Python-style file: problems = %v, want a warning", keys, r.Diagnostics)
 		}
 	}
 	for keys, want := range map[string]string{
@@ -348,7 +348,7 @@ func TestSecurityWarnings(t *testing.T) {
 			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
 		}
 	}
-	n := Node{API: true, sources: map[string]string{"api": "--api"}}
+	n := Node{ExposeAPI: true, sources: map[string]string{"api": "--api"}}
 	s := model.DefaultSettings()
 	if got := n.SecurityWarnings(s); len(got) != 0 {
 		t.Errorf("with tokens: warnings = %v, want none", got)
@@ -416,7 +416,7 @@ func TestLoadWarnsAboutIgnoredFiles(t *testing.T) {
 		mustWriteFile(t, dir, name, "not: read")
 	}
 	r := Load(dir)
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		if hint, ok := want[p.File]; !ok || !strings.Contains(p.Hint, hint) || p.Level != LevelWarning {
 			t.Errorf("problem = %v, want a warning with a hint about an ignored file", p)
 		}

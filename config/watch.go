@@ -38,12 +38,12 @@ type Watcher struct {
 	stopped chan struct{}            // closed when Run returns
 
 	// The remaining fields are owned by the goroutine that calls Run.
-	dirAtLastLoad string                 // the directory's fingerprint when it was last loaded
-	dirAtLastPoll string                 // the directory's fingerprint at the last poll
-	quietPolls    int                    // number of consecutive polls without a change
-	lastDelivered string                 // the fingerprint of the last delivered result
-	logged        map[model.Problem]bool // the problems of the last delivered result, already logged
-	fileCount     int                    // number of files at the last load
+	dirAtLastLoad string                    // the directory's fingerprint when it was last loaded
+	dirAtLastPoll string                    // the directory's fingerprint at the last poll
+	quietPolls    int                       // number of consecutive polls without a change
+	lastDelivered string                    // the fingerprint of the last delivered result
+	logged        map[model.Diagnostic]bool // the problems of the last delivered result, already logged
+	fileCount     int                       // number of files at the last load
 }
 
 // NewWatcher creates a watcher for dir and performs the first load.
@@ -154,17 +154,17 @@ func (w *Watcher) loadAndDeliver(mode deliveryMode) *Result {
 	w.lastDelivered = fingerprint
 
 	w.log.Info("configuration read", "dir", w.dir, "summary", result.Summary(), "digest", result.Digest)
-	w.logNewProblems(result.Problems)
+	w.logNewDiagnostics(result.Diagnostics)
 	w.deliver(result)
 	return result
 }
 
-// logNewProblems logs the problems that the previous result did not have.
-func (w *Watcher) logNewProblems(problems []model.Problem) {
-	current := make(map[model.Problem]bool, len(problems))
-	for _, p := range CondenseProblems(problems) {
+// logNewDiagnostics logs the problems that the previous result did not have.
+func (w *Watcher) logNewDiagnostics(problems []model.Diagnostic) {
+	current := make(map[model.Diagnostic]bool, len(problems))
+	for _, p := range CondenseDiagnostics(problems) {
 		// Ignore the line and column, so that a problem that only moved is not logged again.
-		key := model.Problem{File: p.File, Path: p.Path, Message: p.Message}
+		key := model.Diagnostic{File: p.File, Path: p.Path, Message: p.Message}
 		current[key] = true
 		if !w.logged[key] {
 			w.log.Warn("configuration", "problem", p.String())
@@ -178,7 +178,7 @@ func (w *Watcher) logNewProblems(problems []model.Problem) {
 func resultFingerprint(r *Result) string {
 	var b strings.Builder
 	b.WriteString(r.Digest)
-	for _, p := range r.Problems {
+	for _, p := range r.Diagnostics {
 		b.WriteString("\n" + p.String())
 	}
 	return b.String()

@@ -32,7 +32,7 @@ var unicodeColonPattern = regexp.MustCompile(`^` +
 
 // normalizeWhitespace replaces the non-ASCII spaces and colons in s that clearly break the YAML syntax, and warns about
 // them. It also warns about invisible line separators. s is a working copy, and the warnings point at original.
-func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
+func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *diagnosticReport) {
 	for i, line := range s.lines {
 		// YAML also breaks lines at a few Unicode characters, such as U+2028.
 		endsWithUnicodeBreak := strings.Trim(s.lineEnds[i], "\r\n") != ""
@@ -114,7 +114,7 @@ func normalizeYAMLLine(line string) string {
 
 // applyNormalizedLine replaces s.lines[i] with the normalized text. The original line must contain a character that is
 // invisible or only looks like ASCII. The method warns about the first such character.
-func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
+func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *diagnosticReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 
 	// Underline that character, and any others of its kind that follow directly.

@@ -20,8 +20,8 @@ func ApplyWrapperDefaults(s *model.Settings, j *model.Job) error {
 		LogDir   scalarText `json:"default_wrapper_logdir"`
 		Server   scalarText `json:"default_saltpeter_server_host"`
 	}
-	if len(s.Written) > 0 {
-		if err := json.Unmarshal(s.Written, &defaults); err != nil {
+	if len(s.AsWritten) > 0 {
+		if err := json.Unmarshal(s.AsWritten, &defaults); err != nil {
 			return fmt.Errorf("read the settings of wrappers: %w", err)
 		}
 	}

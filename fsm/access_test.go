@@ -76,17 +76,17 @@ func TestEventsCarryRequestID(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("j"))
 
 	env := h.envelope()
-	env.Request = "r-1"
-	run := h.applyWith(env, &StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
-	env.Request = "r-2"
+	env.RequestID = "r-1"
+	run := h.applyWith(env, &StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}).(RunStarted).Run
+	env.RequestID = "r-2"
 	h.applyWith(env, &Kill{Run: run})
-	env.Request = "r-3"
+	env.RequestID = "r-3"
 	h.applyWith(env, &SetWindow{Window: model.Window{Scope: model.ScopeAll}})
-	env.Request = "r-4"
+	env.RequestID = "r-4"
 	h.applyWith(env, &LiftWindow{Scope: model.ScopeAll})
 	var got []string
 	for _, e := range h.events() {
-		got = append(got, e.Type.String()+" "+e.Request)
+		got = append(got, e.Type.String()+" "+e.RequestID)
 	}
 	want := []string{
 		"config-applied ", "run-claimed r-1", "run-killed r-2", "run-finished r-2", "window-set r-3",
@@ -195,10 +195,10 @@ func TestLaunchKeyRotation(t *testing.T) {
 	}
 
 	end(keylessLaunch)
-	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
-	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "old"}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "old"}))
 	_, longLaunch := h.launchRun("long", t0+2, "m1")
-	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "new"}))
 	_, shortLaunch := h.launchRun("short", t0+3, "m1")
 	if key(longLaunch) != "old" || key(shortLaunch) != "new" || h.store.View().NewestLaunchKey() != "new" {
 		t.Fatalf("keys: long run %q, short run %q, newest %q; want old, new, new",
@@ -209,11 +209,11 @@ func TestLaunchKeyRotation(t *testing.T) {
 	// Switch back and forth, as leaders with different key files would. Only the keys that unfinished runs need are
 	// kept.
 	for range 3 {
-		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+		mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "old"}))
 		if got := h.store.View().NewestLaunchKey(); got != "old" || key(longLaunch) != "old" {
 			t.Fatalf("keys: newest %q, long run %q; want old for both", got, key(longLaunch))
 		}
-		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+		mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "new"}))
 	}
 	if n := len(h.store.state.LaunchKeys); n != 2 || key(longLaunch) != "old" {
 		t.Fatalf("got %d launch keys, long run has %q; want 2 and old", n, key(longLaunch))
@@ -226,7 +226,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), model.CodeInvalid)
 	stale := h.envelope()
 	stale.Term = h.term + 1
-	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), model.CodeNoLeader)
+	mustReject(t, h.applyWith(stale, &SetLaunchKey{KeyID: "other"}), model.CodeNoLeader)
 	store := storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store))
 	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
 		t.Error("the launch keys were not restored from the snapshot")
@@ -258,12 +258,12 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 			h := newHarness(t)
 			h.configure(model.DefaultSettings(), testJob("j"))
 
-			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+			mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "old"}))
 			_, launch := h.launchRun("j", t0+1, "m1")
 			h.requestGrant(launch, 0, 1)
 			h.markLost(targetRef(launch, 0))
 			test.afterLoss(h, targetRef(launch, 0))
-			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+			mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "new"}))
 
 			if runs := h.store.View().RunsByLaunchKey(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
 				t.Errorf("old key is in use by %d runs, which is not the expected number", len(runs))

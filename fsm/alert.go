@@ -108,6 +108,6 @@ func (v *View) Alerts(yield func(model.JobAlert) bool) {
 	})
 }
 
-// Told returns the recent history of notifications, oldest first. Each event records something like the start or end of
-// an alert. The caller must not modify the slice.
-func (v *View) Told() []model.Event { return v.s.AlertEvents }
+// RecentAlertEvents returns the recent history of notifications, oldest first. Each event records something like the
+// start or end of an alert. The caller must not modify the slice.
+func (v *View) RecentAlertEvents() []model.Event { return v.s.AlertEvents }

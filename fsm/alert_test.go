@@ -63,8 +63,9 @@ func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 
 	h.runToEnd("third", 1)
 	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
-	last := h.store.View().Told()[2]
-	if last.Code != 3 || last.Counted != 1 || last.OK != 0 || last.Run == "" || last.Ref.Run == 0 || last.Since == 0 {
+	last := h.store.View().RecentAlertEvents()[2]
+	if last.Code != 3 || last.Counted != 1 || last.OKCount != 0 || last.Run == "" || last.Ref.Run == 0 ||
+		last.SinceMillis == 0 {
 		t.Errorf("alert = %+v, want code 3, 0 of 1 machines ok, and its run and start time", last)
 	}
 
@@ -77,7 +78,7 @@ func TestFailureIsReportedWhenItsMarkOrMaintenanceEnds(t *testing.T) {
 	group := model.Window{Scope: model.ScopeGroup, Name: "g"}
 	machine := model.Window{Scope: model.ScopeMachine, Name: "n"}
 	for name, test := range map[string]struct{ hold, release Command }{
-		"a mark":                     {&MarkKnown{Job: "j"}, &MarkKnown{Job: "j", Off: true}},
+		"a mark":                     {&MarkKnown{Job: "j"}, &MarkKnown{Job: "j", Unmark: true}},
 		"maintenance of the group":   {&SetWindow{Window: group}, &LiftWindow{Scope: group.Scope, Name: "g"}},
 		"maintenance of the machine": {&SetWindow{Window: machine}, &LiftWindow{Scope: machine.Scope, Name: "n"}},
 	} {
@@ -188,12 +189,12 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 		h.applyAsLeader(&ClaimRuns{
 			Claims: []model.Claim{
 				{
-					Job:    "j",
-					Digest: status.Digest,
-					Tick:   from,
-					Last:   to,
-					Count:  uint64(to - from + 1),
-					Skip:   model.SkipMissed,
+					Job:      "j",
+					Digest:   status.Digest,
+					Tick:     from,
+					LastTick: to,
+					Count:    uint64(to - from + 1),
+					Skip:     model.SkipMissed,
 				},
 			},
 		})
@@ -202,7 +203,7 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	skip(t0+1, t0+10)
 	skip(t0+11, t0+20)
 	h.assertAlerts("alert-raised missed j ops")
-	if e := h.store.View().Told()[0]; e.Code != t0+1 || e.Counted != 10 {
+	if e := h.store.View().RecentAlertEvents()[0]; e.Code != t0+1 || e.Counted != 10 {
 		t.Errorf("alert = %+v, want 10 missed starts from t0+1", e)
 	}
 
@@ -225,7 +226,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	parts := h.takeBackup(false)
 	firstSeq := h.readerCursor(model.ReaderOfChannel("ops"))
 	h.runToEnd("j", 1)
-	if e := h.store.View().Told()[0]; firstSeq == 0 || e.Seq < firstSeq {
+	if e := h.store.View().RecentAlertEvents()[0]; firstSeq == 0 || e.Seq < firstSeq {
 		t.Errorf("alert is event %d, reader cursor is %d; want a nonzero cursor not past it", e.Seq, firstSeq)
 	}
 
@@ -241,7 +242,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	h.configure(settings, testJob("j"))
 	if h.readerCursor(model.ReaderOfChannel("chat")) != firstSeq ||
 		h.readerCursor(model.ReaderOfChannel("ops")) != 0 {
-		t.Errorf("readers = %+v, want chat unchanged and ops removed", h.store.View().Readers())
+		t.Errorf("readers = %+v, want chat unchanged and ops removed", h.store.View().FeedReaders())
 	}
 }
 
@@ -260,7 +261,8 @@ func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
 	next, launch := h.launchRetry(first.Num)
 	h.endTargets(launch, 1)
 	h.assertAlerts("alert-raised failed j ops")
-	if e := h.store.View().Told()[0]; e.Ref.Run != next.Num || e.OK != 1 || e.Counted != 2 || e.Code != 1 {
+	if e := h.store.View().RecentAlertEvents()[0]; e.Ref.Run != next.Num || e.OKCount != 1 || e.Counted != 2 ||
+		e.Code != 1 {
 		t.Errorf("alert = %+v, want the last retry, with code 1 and 1 of 2 machines ok", e)
 	}
 

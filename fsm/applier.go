@@ -58,7 +58,7 @@ type applier struct {
 	isCheckpoint bool
 	// changedJobs lists the jobs to settle after the current command.
 	changedJobs []changedJob
-	// changed collects what the entry changed. It is passed to Options.Changed after the entry is applied.
+	// changed collects what the entry changed. It is passed to Options.OnChange after the entry is applied.
 	changed Change
 }
 
@@ -68,20 +68,20 @@ type Change struct {
 	Index uint64
 	// Runs lists the runs that were created, or whose state or targets changed. It may contain duplicates.
 	Runs []uint64
-	// Plan is true if the leader must plan its schedule again. The jobs or settings have changed, or a command other
-	// than ClaimRuns has moved a job's position in its schedule.
-	Plan bool
+	// NeedsReplan is true if the leader must plan its schedule again. The jobs or settings have changed, or a command
+	// other than ClaimRuns has moved a job's position in its schedule.
+	NeedsReplan bool
 	// Kills lists the targets whose commands may be running and must be killed.
 	Kills []model.TargetRef
-	// Words lists the targets that have new output. It may contain duplicates.
-	Words []model.TargetRef
-	// Epoch is true if the cluster was restored or recovered. Subscribers must then forget what they know about
+	// NewOutput lists the targets that have new output. It may contain duplicates.
+	NewOutput []model.TargetRef
+	// NewEpoch is true if the cluster was restored or recovered. Subscribers must then forget what they know about
 	// targets.
-	Epoch bool
-	// Empty is true if the entry had no commands (a barrier), and so changed nothing.
-	Empty bool
-	// Whole is true if a snapshot replaced the whole state, so any run may have changed.
-	Whole bool
+	NewEpoch bool
+	// IsBarrier is true if the entry had no commands (a barrier), and so changed nothing.
+	IsBarrier bool
+	// StateReplaced is true if a snapshot replaced the whole state, so any run may have changed.
+	StateReplaced bool
 	// Checkpoint is the state after the entry if that has a [Checkpoint] command, and otherwise nil.
 	Checkpoint *View
 }
@@ -128,8 +128,8 @@ func sanitizeEventText(s string) string {
 
 // emitEvent appends e to the change feed and returns the event as it was stored.
 func (a *applier) emitEvent(e model.Event) model.Event {
-	e.Request = a.env.Request
-	for _, text := range []*string{&e.Text, &e.Machine, &e.Actor, &e.Job, &e.Group, &e.Run, &e.Request} {
+	e.RequestID = a.env.RequestID
+	for _, text := range []*string{&e.Text, &e.Machine, &e.Actor, &e.Job, &e.Group, &e.Run, &e.RequestID} {
 		*text = sanitizeEventText(*text)
 	}
 	e.Seq = a.s.FeedNext

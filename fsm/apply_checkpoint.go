@@ -2,7 +2,7 @@ package fsm
 
 import "crypto/sha256"
 
-// Checkpoint is the command that makes every node pass its state at the same entry to Options.Changed. The nodes can
+// Checkpoint is the command that makes every node pass its state at the same entry to Options.OnChange. The nodes can
 // then compare their hashes, to find out whether a bug or bad hardware has made their states differ.
 type Checkpoint struct{}
 

@@ -94,7 +94,7 @@ func (s *state) ticksCoveredByClaim(claim *model.Claim) (lastTick int64, count u
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
 	}
-	lastTick = max(claim.Tick, claim.Last)
+	lastTick = max(claim.Tick, claim.LastTick)
 	maxCount := uint64(lastTick-claim.Tick) + 1 // a job has at most one tick per second
 	count = max(claim.Count, 1)
 	return lastTick, min(count, maxCount)
@@ -104,7 +104,7 @@ func (s *state) ticksCoveredByClaim(claim *model.Claim) (lastTick int64, count u
 // run or skip it. decided is false if there is no decision yet.
 func (s *state) previousClaimResult(j *job, tick int64) (result model.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
-		return model.ClaimResult{Outcome: model.ClaimDecided}, true
+		return model.ClaimResult{Outcome: model.ClaimAlreadyDecided}, true
 	}
 	if r := s.runForScheduledTime(j, tick); r != nil {
 		return model.ClaimResult{Outcome: model.ClaimRun, Run: r.Num, RunID: r.ID}, true
@@ -119,7 +119,7 @@ func (s *state) previousClaimResult(j *job, tick int64) (result model.ClaimResul
 		}
 	}
 	// The tick has passed, but the history doesn't say what became of it.
-	return model.ClaimResult{Outcome: model.ClaimDecided}, true
+	return model.ClaimResult{Outcome: model.ClaimAlreadyDecided}, true
 }
 
 // isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. The leader supplies
@@ -256,7 +256,7 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 func (c *PullMarks) apply(a *applier) any {
 	var ahead []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
-		if j.HighWaterMark > c.To {
+		if j.HighWaterMark > c.RewindToUnix {
 			ahead = append(ahead, name)
 		}
 		return true
@@ -264,12 +264,12 @@ func (c *PullMarks) apply(a *applier) any {
 
 	for _, name := range ahead {
 		j := a.s.mutableJob(name)
-		j.HighWaterMark = c.To
+		j.HighWaterMark = c.RewindToUnix
 		j.SkipSeriesOpen = false // ticks that are claimed again start a new series of skips
 		a.s.rebuildFutureRunIndex(j)
 	}
 	if len(ahead) > 0 {
-		a.changed.Plan = true // the leader must plan its schedule again
+		a.changed.NeedsReplan = true // the leader must plan its schedule again
 	}
 	return Done{}
 }

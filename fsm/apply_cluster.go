@@ -21,7 +21,7 @@ func (c *SetNode) apply(a *applier) any {
 	a.s.nodes.Set(c.Node.ID, c.Node)
 
 	// Leave the log index out of the comparison. It advances regularly, which is not worth an event.
-	old.Log = c.Node.Log
+	old.MinLogIndex = c.Node.MinLogIndex
 	if exists && old == c.Node {
 		return Done{}
 	}

@@ -85,10 +85,11 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	jobs := draft.Jobs
 
 	// Validate everything before the first change.
-	hasBaseRevision := c.From != 0 || c.Pushed // a push from revision 0 expects a cluster without a configuration
-	if hasBaseRevision && c.From != s.revision.Number {
+	// A push from revision 0 expects a cluster without a configuration.
+	hasBaseRevision := c.BaseRevision != 0 || c.Pushed
+	if hasBaseRevision && c.BaseRevision != s.revision.Number {
 		return newRefusal(model.CodeConflict, "revision %d is active, but these files are based on revision %d",
-			s.revision.Number, c.From)
+			s.revision.Number, c.BaseRevision)
 	}
 	settings := model.DefaultSettings()
 	if err := json.Unmarshal(c.Settings, &settings); err != nil {
@@ -135,7 +136,7 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	s.markJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
 	s.syncConfigFileWindows(draft.Maintenance, a.env.Millis, a.env.Actor)
-	a.changed.Plan = true
+	a.changed.NeedsReplan = true
 	a.emitEvent(model.Event{
 		Type: model.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
 	})
@@ -165,7 +166,7 @@ func (s *state) validateJobList(jobs []model.JobDigest) *Refusal {
 
 // recordPastRevision adds the revision that c has just activated to the configuration history. summary holds the
 // numbers of added, changed and removed jobs.
-func (a *applier) recordPastRevision(c *ApplyConfig, summary model.PastRevision) {
+func (a *applier) recordPastRevision(c *ApplyConfig, summary model.RevisionSummary) {
 	s := a.s
 	summary.Pushed = c.Pushed
 	summary.By = c.By
@@ -177,12 +178,12 @@ func (a *applier) recordPastRevision(c *ApplyConfig, summary model.PastRevision)
 	summary.Jobs = len(s.revision.Jobs)
 
 	excess := max(0, len(s.PastRevisions)+1-maxPastRevisions)
-	s.PastRevisions = slices.Concat(s.PastRevisions[excess:], []model.PastRevision{summary})
+	s.PastRevisions = slices.Concat(s.PastRevisions[excess:], []model.RevisionSummary{summary})
 }
 
 // replaceJobs makes newJobs the active jobs in place of oldJobs. It returns which jobs were added, changed and
 // removed.
-func (a *applier) replaceJobs(c *ApplyConfig, oldJobs, newJobs []model.JobDigest) (summary model.PastRevision) {
+func (a *applier) replaceJobs(c *ApplyConfig, oldJobs, newJobs []model.JobDigest) (summary model.RevisionSummary) {
 	s := a.s
 	now := a.env.Tick()
 
@@ -280,7 +281,7 @@ func (s *state) dropUnusedDefinitions() {
 // trims it. It is called when that setting may have changed.
 func (s *state) markJobsOverRunLimit() {
 	s.jobs.Scan(func(name string, j *job) bool {
-		if len(j.Runs) > s.limits.Runs {
+		if len(j.Runs) > s.limits.RunsPerJob {
 			s.overfullJobs.Set(name, struct{}{})
 		}
 		return true

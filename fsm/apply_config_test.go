@@ -195,7 +195,7 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 	first := h.claim("a", t0+20)
 	h.configure(settings)
 
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}), model.CodeNotFound)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", IdempotencyKey: "k"}}), model.CodeNotFound)
 	count := 0
 	h.store.View().RunsOfJob("a", 0, func(*model.Run) bool { count++; return true })
 	if count != 1 {
@@ -204,11 +204,12 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 
 	h.now += 10_000
 	h.configure(settings, testJob("a"))
-	if status := h.jobStatus("a"); status.Mark != t0+30 || status.Active != 1 || status.LastRun.Num != first.Run {
+	if status := h.jobStatus("a"); status.DecidedThrough != t0+30 || status.ActiveRuns != 1 ||
+		status.LastRun.Num != first.Run {
 		t.Fatalf("status = %+v, want mark t0+30 and the first run still active", status)
 	}
 
-	if got := h.claim("a", t0+25); got.Outcome != model.ClaimDecided {
+	if got := h.claim("a", t0+25); got.Outcome != model.ClaimAlreadyDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", got)
 	}
 
@@ -236,7 +237,7 @@ func TestRevisionHistory(t *testing.T) {
 	h.configure(settings, a, testJob("b"), testJob("c"))
 
 	var got []string
-	for _, r := range h.store.View().History() {
+	for _, r := range h.store.View().Revisions() {
 		got = append(got, fmt.Sprint(r.Number, ": ", r.Jobs, " jobs, ", r.Added, " ", r.Changed, " ", r.Removed))
 		if r.Millis == 0 || r.Actor != h.store.View().Revision().Actor || r.FilesDigest != "f" {
 			t.Errorf("revision = %+v, want its time, actor and files digest", r)
@@ -249,7 +250,7 @@ func TestRevisionHistory(t *testing.T) {
 	for range maxPastRevisions {
 		h.configure(settings)
 	}
-	if revisions := h.store.View().History(); len(revisions) != maxPastRevisions || revisions[0].Number != 4 {
+	if revisions := h.store.View().Revisions(); len(revisions) != maxPastRevisions || revisions[0].Number != 4 {
 		t.Errorf("got %d revisions starting at %d, want maxPastRevisions starting at 4",
 			len(revisions), revisions[0].Number)
 	}
@@ -276,7 +277,9 @@ func TestSetNodeEmitsNoEventForLogPosition(t *testing.T) {
 	for _, step := range []struct {
 		change func()
 		events int
-	}{{func() {}, 1}, {func() { node.Log = 7 }, 1}, {func() { node.Version = "2" }, 2}, {func() { node.Log = 9 }, 2}} {
+	}{{func() {}, 1}, {func() {
+		node.MinLogIndex = 7
+	}, 1}, {func() { node.Version = "2" }, 2}, {func() { node.MinLogIndex = 9 }, 2}} {
 		step.change()
 		mustAccept(t, h.apply(&SetNode{Node: node}))
 		if got := h.store.View().Nodes(); len(got) != 1 || got[0] != node {
@@ -294,7 +297,8 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 	h := newHarness(t)
 	apply := func(id string, from uint64, pushed bool) any {
 		return h.applyAsLeader(&ApplyConfig{
-			ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id,
+			ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, BaseRevision: from, Pushed: pushed,
+			By: "by-" + id,
 		})
 	}
 
@@ -326,7 +330,7 @@ func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
 		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 1 }))
 		j := testJob(model.ExecJob)
 		j.OneOff = true
-		request := model.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
+		request := model.StartRequest{Job: j.Name, IdempotencyKey: "k", Machines: []string{"m1", "m2"}}
 
 		exec := &RunCommand{Definition: must(j.Encode()), Request: request}
 		if rules.Code() >= CodeRules6 {
@@ -356,7 +360,7 @@ func TestApplyConfigRecordsFilesAndSettingChanges(t *testing.T) {
 	if got := v.Revision().Files; !slices.Equal(got, []string{"a.yaml", "b.yaml"}) {
 		t.Errorf("files = %q, want those of both parts", got)
 	}
-	if got := v.History()[0].SettingChanges; !slices.Equal(got, changes) {
+	if got := v.Revisions()[0].SettingChanges; !slices.Equal(got, changes) {
 		t.Errorf("changes = %v, want %v", got, changes)
 	}
 }

@@ -83,8 +83,8 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	}
 	s.setWindow(stop)
 
-	a.changed.Plan = true
-	a.changed.Epoch = true
+	a.changed.NeedsReplan = true
+	a.changed.NewEpoch = true
 	a.emitEvent(model.Event{Type: model.EventEpochBegun, Actor: a.env.Actor, Text: reason})
 	return ended
 }

@@ -33,7 +33,7 @@ func (c *MoveReader) apply(a *applier) any {
 		return newRefusal(model.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
 	}
 	// Truncate the reader's error messages.
-	for _, text := range []*string{&reader.Problem, &reader.Refusal} {
+	for _, text := range []*string{&reader.StallReason, &reader.Refusal} {
 		if len(*text) > maxReaderTextBytes {
 			*text = strings.ToValidUTF8((*text)[:maxReaderTextBytes], "")
 		}
@@ -94,10 +94,11 @@ func (a *applier) syncSearchReaders(old, current *model.Settings) {
 // addFeedReader adds a change feed reader that starts at the next event, unless the reader already exists.
 func (s *state) addFeedReader(name string, millis int64) {
 	if i, exists := s.findFeedReader(name); !exists {
-		reader := model.FeedReader{Name: name, Next: s.FeedNext, Millis: millis}
+		reader := model.FeedReader{Name: name, Next: s.FeedNext, AdvancedMillis: millis}
 		s.Readers = slices.Insert(slices.Clone(s.Readers), i, reader)
 	}
 }
 
-// Readers returns the change feed readers with their positions, sorted by name. The caller must not modify the slice.
-func (v *View) Readers() []model.FeedReader { return v.s.Readers }
+// FeedReaders returns the change feed readers with their positions, sorted by name. The caller must not modify the
+// slice.
+func (v *View) FeedReaders() []model.FeedReader { return v.s.Readers }

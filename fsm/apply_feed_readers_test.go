@@ -7,7 +7,7 @@ import (
 )
 
 func (h *harness) readerCursor(name string) uint64 {
-	for _, r := range h.store.View().Readers() {
+	for _, r := range h.store.View().FeedReaders() {
 		if r.Name == name {
 			return r.Next
 		}
@@ -25,11 +25,11 @@ func TestMoveReaderNeverMovesBackward(t *testing.T) {
 	mustAccept(t, move("b", 9))
 	mustAccept(t, move("b", 6)) // a delayed proposal
 	if h.readerCursor("a") != 7 || h.readerCursor("b") != 9 {
-		t.Errorf("readers = %v, want a at 7 and b at 9", h.store.View().Readers())
+		t.Errorf("readers = %v, want a at 7 and b at 9", h.store.View().FeedReaders())
 	}
 	mustAccept(t, move("a", 0))
-	if len(h.store.View().Readers()) != 1 {
-		t.Errorf("readers = %v, want the ended reader removed", h.store.View().Readers())
+	if len(h.store.View().FeedReaders()) != 1 {
+		t.Errorf("readers = %v, want the ended reader removed", h.store.View().FeedReaders())
 	}
 	mustReject(t, move("", 1), model.CodeInvalid)
 }
@@ -42,7 +42,7 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 		mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: id, Last: true, Settings: []byte(settings)}))
 	}
 	applySettings("before", `{"elasticsearch":"http://a"}`)
-	if len(h.store.View().Readers()) != 0 {
+	if len(h.store.View().FeedReaders()) != 0 {
 		t.Fatal("a reader was created under the rules of the first release")
 	}
 
@@ -58,7 +58,8 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
 	if h.readerCursor(model.ReaderElasticsearch) != firstSeq ||
 		h.readerCursor(model.ReaderOpensearch) <= firstSeq {
-		t.Errorf("readers = %v, want Elasticsearch unchanged and OpenSearch at a later event", h.store.View().Readers())
+		t.Errorf("readers = %v, want Elasticsearch unchanged and OpenSearch at a later event",
+			h.store.View().FeedReaders())
 	}
 
 	mustAccept(t,
@@ -71,7 +72,7 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	}
 
 	applySettings("off", `{}`)
-	if len(h.store.View().Readers()) != 0 {
-		t.Errorf("without a server: readers = %v, want none", h.store.View().Readers())
+	if len(h.store.View().FeedReaders()) != 0 {
+		t.Errorf("without a server: readers = %v, want none", h.store.View().FeedReaders())
 	}
 }

@@ -11,8 +11,8 @@ type MarkKnown struct {
 	Job string `cbor:"1,keyasint"`
 	// Remark is an optional note from the user.
 	Remark string `cbor:"2,keyasint,omitempty"`
-	// Off makes the command remove the mark instead.
-	Off bool `cbor:"3,keyasint,omitempty"`
+	// Unmark makes the command remove the mark instead.
+	Unmark bool `cbor:"3,keyasint,omitempty"`
 	// ForMillis is how long the mark lasts at most, or 0 if it lasts until the problems end.
 	ForMillis int64 `cbor:"4,keyasint,omitempty"`
 }
@@ -26,7 +26,7 @@ func (c *MarkKnown) apply(a *applier) any {
 		return refusal
 	}
 
-	if c.Off {
+	if c.Unmark {
 		a.clearKnownFailure(j, a.env.Actor)
 		return Done{}
 	}

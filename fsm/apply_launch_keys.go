@@ -26,20 +26,20 @@ const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
 // apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
 func (c *SetLaunchKey) apply(a *applier) any {
-	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
-		return newRefusal(model.CodeInvalid, "%q is not the id of a key", c.Key)
+	if c.KeyID == "" || len(c.KeyID) > maxKeyIDBytes {
+		return newRefusal(model.CodeInvalid, "%q is not the id of a key", c.KeyID)
 	}
 
 	s := a.s
-	if currentLaunchKey(s.LaunchKeys) == c.Key {
+	if currentLaunchKey(s.LaunchKeys) == c.KeyID {
 		return Done{}
 	}
 
 	s.LaunchKeys = s.launchKeysInUse(a.env.Millis)
 	// Dropping the unused keys may have made c.Key the last entry again.
-	if currentLaunchKey(s.LaunchKeys) != c.Key {
+	if currentLaunchKey(s.LaunchKeys) != c.KeyID {
 		nextLaunch := s.LastLaunch + 1
-		s.LaunchKeys = append(s.LaunchKeys, model.LaunchKey{From: nextLaunch, Key: c.Key})
+		s.LaunchKeys = append(s.LaunchKeys, model.LaunchKey{From: nextLaunch, Key: c.KeyID})
 	}
 	return Done{}
 }
@@ -98,7 +98,7 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 		if !ok {
 			return true
 		}
-		alreadyVisited := r.Backs != 0 // Backs counts reconnected machines, so r is in s.reconnectedRuns
+		alreadyVisited := r.ReconnectedTargets != 0 // Backs counts reconnected machines, so r is in s.reconnectedRuns
 		if !alreadyVisited && r.mayGetResultFromLostMachine() {
 			visit(r)
 		}

@@ -68,7 +68,7 @@ func (a *applier) checkManualStartOverlap(j *job, def *model.Job, req *model.Sta
 		return newRefusal(model.CodeConflict, "not started: %s is lost and may still be running", blocker).
 			withHint("wait for its result, or release the job: %s", s.formatCommandHint("kill", blocker.runID))
 	}
-	if def.Queue != "" {
+	if def.OverlapAction != "" {
 		return newRefusal(model.CodeConflict,
 			"not started: another start is already queued, and only one can wait").
 			withHint("see: %s", s.formatCommandHint("runs", j.Name))
@@ -86,7 +86,7 @@ func (a *applier) refuseStartDuringWindow(w *model.Window) *Refusal {
 
 // howToEndMaintenance returns a hint that tells the user how to end the maintenance window w.
 func howToEndMaintenance(w *model.Window) string {
-	if w.File {
+	if w.FromFiles {
 		return "remove it from saltpeter_maintenance in the configuration files"
 	}
 	switch w.Scope {
@@ -161,15 +161,15 @@ const maxShownCommandBytes = 500
 // checkIdempotencyKey detects repeated start requests. It returns nil if req is new, and the original result if req is
 // a repeat. It returns a *Refusal if the key is missing or was used for a different request.
 func (a *applier) checkIdempotencyKey(req *model.StartRequest, defDigest model.Digest) any {
-	if req.Key == "" {
+	if req.IdempotencyKey == "" {
 		return newRefusal(model.CodeInvalid, "a manual start needs an idempotency key")
 	}
 
 	digest := requestDigest(req, defDigest)
-	previous, ok := a.s.startKeys.Get(a.keyPrefix() + req.Key)
+	previous, ok := a.s.startKeys.Get(a.keyPrefix() + req.IdempotencyKey)
 	if !ok {
 		// A key from before Rules6 has no prefix. Ignore it only if somebody else used it for another request.
-		previous, ok = a.s.startKeys.Get(req.Key)
+		previous, ok = a.s.startKeys.Get(req.IdempotencyKey)
 		ok = ok && (previous.RequestDigest == digest || !a.wasStartedByAnotherActor(previous.RunID))
 	}
 	switch {
@@ -177,7 +177,7 @@ func (a *applier) checkIdempotencyKey(req *model.StartRequest, defDigest model.D
 		return nil
 	case previous.RequestDigest != digest:
 		return newRefusal(model.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
-			req.Key, previous.RunID).
+			req.IdempotencyKey, previous.RunID).
 			withHint("use a new key for a new request")
 	default:
 		return RunStarted{Run: previous.Run, RunID: previous.RunID}
@@ -222,7 +222,7 @@ func (a *applier) startManualRun(
 	a.registerNewRun(j, r)
 
 	a.s.addIdempotencyRecord(idempotencyRecord{
-		Key:           a.keyPrefix() + req.Key,
+		Key:           a.keyPrefix() + req.IdempotencyKey,
 		Run:           r.Num,
 		RunID:         r.ID,
 		RequestDigest: requestDigest(req, defDigest),
@@ -236,7 +236,7 @@ func (a *applier) startManualRun(
 func (a *applier) newManualRun(j *job, def *model.Job, req *model.StartRequest, cause string) *run {
 	r := a.newRun(j, def, a.env.Tick())
 	a.s.namedMachines += len(req.Machines) // counts the machines requested by runs that have no targets yet
-	r.Key = req.Key
+	r.IdempotencyKey = req.IdempotencyKey
 	r.Note = req.Note
 	r.Machines = req.Machines
 	r.Parent = req.Parent
@@ -257,7 +257,7 @@ func (a *applier) newManualRun(j *job, def *model.Job, req *model.StartRequest, 
 // defDigest, the digest of the job's definition. For other jobs, defDigest is zero.
 func requestDigest(req *model.StartRequest, defDigest model.Digest) model.Digest {
 	withoutKey := *req
-	withoutKey.Key = ""
+	withoutKey.IdempotencyKey = ""
 	b, err := cborEncoder.Marshal(withoutKey)
 	if err != nil { // cannot happen: a request contains only strings
 		return model.Digest{}

@@ -26,11 +26,12 @@ type OutputPackPart struct {
 	// Key is the run's OutputKey when the pack was built: its key in the output store, or 0 if that is the run's
 	// number. The part is ignored if the key has changed since.
 	Key uint64 `cbor:"2,keyasint,omitempty"`
-	// Takes is the size of the run's output when the pack was built. The part is ignored if the size has changed since.
-	Takes uint64 `cbor:"3,keyasint"`
-	Part  int    `cbor:"4,keyasint,omitempty"` // index of this part, from 0
-	Last  bool   `cbor:"5,keyasint,omitempty"`
-	Data  []byte `cbor:"6,keyasint"`
+	// UnpackedBytes is the size of the run's output when the pack was built. The part is ignored if the size has
+	// changed since.
+	UnpackedBytes uint64 `cbor:"3,keyasint"`
+	Part          int    `cbor:"4,keyasint,omitempty"` // index of this part, from 0
+	Last          bool   `cbor:"5,keyasint,omitempty"`
+	Data          []byte `cbor:"6,keyasint"`
 }
 
 // partialOutputPack tracks a run's packed output while it is being uploaded in parts. There is at most one such upload
@@ -60,7 +61,7 @@ func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
 		return
 	}
-	outputSize := part.Takes
+	outputSize := part.UnpackedBytes
 	if r.OutputKey != part.Key || r.outputSize() != outputSize {
 		return // the output has changed since the pack was built
 	}
@@ -171,7 +172,7 @@ func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait 
 
 	pack, err := st.Output().BuildPack(r.outputStoreKey()) // after an error, pack is nil and yields no parts
 	for data := range slices.Chunk(pack, outlog.PartBytes) {
-		part := OutputPackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data}
+		part := OutputPackPart{Run: num, Key: r.OutputKey, UnpackedBytes: r.outputSize(), Part: len(parts), Data: data}
 		parts = append(parts, part)
 	}
 	if len(parts) > 0 {

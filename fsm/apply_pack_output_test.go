@@ -14,7 +14,8 @@ import (
 func splitPackParts(whole []OutputPackPart, size int) (parts []OutputPackPart) {
 	for _, p := range whole {
 		for data := range slices.Chunk(p.Data, size) {
-			parts = append(parts, OutputPackPart{Run: p.Run, Key: p.Key, Takes: p.Takes, Part: len(parts), Data: data})
+			parts = append(parts,
+				OutputPackPart{Run: p.Run, Key: p.Key, UnpackedBytes: p.UnpackedBytes, Part: len(parts), Data: data})
 		}
 	}
 	if len(parts) > 0 {
@@ -102,7 +103,7 @@ func (f packFixture) restoreFrom(parts []RestorePart) {
 		p.ID = "r"
 		mustAccept(f.t, f.apply(&p))
 	}
-	mustAccept(f.t, f.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
+	mustAccept(f.t, f.apply(&Restore{ID: "r", Parts: len(parts), AllowOtherCluster: true}))
 }
 
 func TestPackedOutput(t *testing.T) {
@@ -208,14 +209,14 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		{&Rules3{}, `{}`, defaultTotal},
 	} {
 		h, settings := newHarnessWithRules(t, noRules), model.DefaultSettings()
-		settings.Written = []byte(c.written)
+		settings.AsWritten = []byte(c.written)
 		h.apply(c.rules)
 		h.configure(settings)
 
-		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want ||
-			s.outputLimitFor(&Retain{Output: 5}) != 5 {
+		if s := h.store.state; s.outputLimitFor(&Retain{MaxOutputBytes: 3 * defaultTotal}) != c.want ||
+			s.outputLimitFor(&Retain{MaxOutputBytes: 5}) != 5 {
 			t.Errorf("%T with %s: output limit = %d, want only the default total raised",
-				c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * defaultTotal}))
+				c.rules, c.written, s.outputLimitFor(&Retain{MaxOutputBytes: 3 * defaultTotal}))
 		}
 	}
 }

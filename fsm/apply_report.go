@@ -84,12 +84,12 @@ func (a *applier) reportResponse(report *model.Report) model.ReportResponse {
 
 	r, _ := a.s.runs.Get(report.Ref.Run)
 	t := r.targetAt(report.Ref.Target)
-	resp.Next = t.NextSeq
+	resp.NextSeq = t.NextSeq
 	resp.Done = t.hasFlag(flagDone)
 	resp.Started = t.StartedMillis != 0
 	resp.Kill = t.hasFlag(flagKilling)
 	if p := r.rebootOf(report.Ref.Target); p != nil {
-		resp.Next -= p.SeqOffset
+		resp.NextSeq -= p.SeqOffset
 		resp.Done = !r.holdsStepGrant(report.Ref.Target, report.Nonce)
 	}
 	return resp
@@ -212,8 +212,8 @@ func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *model.Up
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.
 func canStoreChunk(update *model.Update) bool {
-	return update.Seq < model.MaxSeq && update.Covers <= model.MaxSkipSpan &&
-		update.Skipped <= model.MaxSkipped && len(update.Data) <= outlog.MaxData
+	return update.Seq < model.MaxSeq && update.SeqSpan <= model.MaxSkipSpan &&
+		update.SkippedBytes <= model.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
 // recordOutput stores a chunk of output for target i. Output beyond the target's limits is not stored, and is only
@@ -229,10 +229,10 @@ func (a *applier) recordOutput(r *run, i uint32, update *model.Update) {
 		// The wrapper has left out some output. The gap may cover several sequence numbers, and is stored under the
 		// last one.
 		frame = outlog.Frame{
-			Seq:      update.Seq + max(update.Covers, 1) - 1,
+			Seq:      update.Seq + max(update.SeqSpan, 1) - 1,
 			Kind:     outlog.Skip,
 			AtMillis: update.AtMillis,
-			Skipped:  update.Skipped,
+			Skipped:  update.SkippedBytes,
 		}
 	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MaxStoredOutput(job):
 		// A correct wrapper never exceeds these limits. Replace the chunk with a gap.
@@ -249,8 +249,8 @@ func (a *applier) recordOutput(r *run, i uint32, update *model.Update) {
 
 	t.TruncatedBytes += frame.Skipped
 	t.NextSeq = frame.Seq + 1
-	// Change.Words lists the targets that have new output.
-	a.changed.Words = append(a.changed.Words, r.targetRef(i))
+	// Change.NewOutput lists the targets that have new output.
+	a.changed.NewOutput = append(a.changed.NewOutput, r.targetRef(i))
 }
 
 // storeOutputFrame writes a frame of t's output to the output store, and updates the output sizes. i is t's index in r.

@@ -139,7 +139,7 @@ func (c *Restore) apply(a *applier) any {
 		a.discardPartialRestore()
 		return newRefusal(model.CodeInvalid, "the backup can't be read: %v", err)
 	}
-	allowOtherCluster := c.Foreign
+	allowOtherCluster := c.AllowOtherCluster
 	isForeign := restored.ClusterID != s.ClusterID
 	if isForeign && !allowOtherCluster {
 		a.discardPartialRestore()
@@ -391,8 +391,8 @@ func (r *run) hasOutput() bool {
 	return false
 }
 
-// RestoredParts returns how many parts of a backup have been uploaded for a restore that is not complete.
-func (v *View) RestoredParts() int {
+// UploadedBackupParts returns how many parts of a backup have been uploaded for a restore that is not complete.
+func (v *View) UploadedBackupParts() int {
 	if v.s.restoreDraft == nil {
 		return 0
 	}

@@ -39,7 +39,7 @@ func (c *Retain) apply(a *applier) any {
 		if c.Round != s.LastRetain.Round+1 {
 			return Retained{} // another round was applied since this one was planned
 		}
-		clockSuspect := c.Doubt // the leader's wall clock may be wrong
+		clockSuspect := c.ClockUntrusted // the leader's wall clock may be wrong
 		now = s.advanceRetentionClock(now, clockSuspect)
 	}
 
@@ -48,12 +48,12 @@ func (c *Retain) apply(a *applier) any {
 	}
 	s.endDeletionDelayIfDue(now) // a lowered history limit takes effect after a delay
 	a.pruneExpiredRecords(now)
-	if !c.Doubt {
+	if !c.ClockUntrusted {
 		for _, ref := range s.findExpiredLostHolders(a.env.Millis) {
 			a.updateLostHolder(s.mutableRun(ref.Run), ref.Target)
 		}
 	}
-	feedLimit := c.Feed // how many bytes of events fit on the disks, or 0 to leave the limit unchanged
+	feedLimit := c.MaxFeedBytes // how many bytes of events fit on the disks, or 0 to leave the limit unchanged
 	if feedLimit > 0 && s.rulesActive(fitsHistoryToDisks) {
 		a.effects.trimFeed(feedLimit)
 	}
@@ -130,7 +130,7 @@ const overfullIntervalMillis = 60 * 1000
 // outputLimitFor returns the limit on stored output, in bytes, that the given Retain command should enforce.
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
-	fitsOnDisks := c.Output // 0 leaves the limit unchanged
+	fitsOnDisks := c.MaxOutputBytes // 0 leaves the limit unchanged
 	if fitsOnDisks <= 0 || !s.rulesActive(fitsHistoryToDisks) {
 		return limit
 	}
@@ -165,7 +165,7 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 
 	// While the leader's wall clock may be wrong, the retention clock stands still and nothing expires.
 	hasOverfullJobs := s.overfullJobs.Len() > 0
-	if clockSuspect := proposal.Doubt; clockSuspect {
+	if clockSuspect := proposal.ClockUntrusted; clockSuspect {
 		return hasOverfullJobs
 	}
 

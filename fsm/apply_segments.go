@@ -22,13 +22,13 @@ func (c *LoseSegments) apply(a *applier) any {
 
 	lost := make([]outlog.SegmentInfo, len(c.Segments))
 	for i, segment := range c.Segments {
-		lost[i] = outlog.SegmentInfo{No: segment.No, Last: segment.Last, Gen: segment.Gen}
+		lost[i] = outlog.SegmentInfo{FirstNo: segment.FirstNo, LastNo: segment.LastNo, Gen: segment.Gen}
 	}
-	a.effects.markSegmentsLost(c.Feed, lost)
+	a.effects.markSegmentsLost(c.InFeed, lost)
 
 	// The change feed needs a new event after it loses segments, and this event serves that purpose too.
 	storeName := "output"
-	if c.Feed {
+	if c.InFeed {
 		storeName = "the change feed"
 	}
 	a.emitEvent(model.Event{

@@ -21,8 +21,8 @@ const (
 
 // apply answers a wrapper's request for permission to start the command.
 func (c *StartTarget) apply(a *applier) any {
-	req := &c.Ask
-	wrapper := &req.Sight // the wrapper's description of itself
+	req := &c.Request
+	wrapper := &req.Wrapper // the wrapper's description of itself
 	r, reason := a.s.findRequestedRun(req.Ref, wrapper)
 	if r == nil {
 		return GrantResult{Refusal: reason}
@@ -47,7 +47,7 @@ func (c *StartTarget) apply(a *applier) any {
 // apply records that a machine can't start the job because another process holds the job's lock. The machine's state
 // stays unchanged if it already has a result or permission to start.
 func (c *RefuseLock) apply(a *applier) any {
-	wrapper := &c.Refusal.Sight // the wrapper's description of itself
+	wrapper := &c.Refusal.Wrapper // the wrapper's description of itself
 	r, reason := a.s.findRequestedRun(c.Refusal.Ref, wrapper)
 	if r == nil {
 		return GrantResult{Refusal: reason}
@@ -111,7 +111,7 @@ func (s *state) findRequestedRun(ref model.TargetRef, wrapper *model.WrapperInfo
 // maintenance or the request is too late. The target must be in state Launched.
 func (a *applier) grantCommandStart(r *run, req *model.GrantRequest) GrantResult {
 	i := req.Ref.Target
-	wrapper := &req.Sight
+	wrapper := &req.Wrapper
 
 	// There is no need to check for a kill: a killed target is no longer in state Launched.
 	if w := a.s.windows.activeForMachine(wrapper.Machine, a.env.Millis); w != nil {
@@ -144,13 +144,13 @@ func (a *applier) grantCommandStart(r *run, req *model.GrantRequest) GrantResult
 	}
 
 	if a.s.definitionOfRun(r).Reboot != nil {
-		if wrapper.InitStart == "" {
+		if wrapper.PID1Start == "" {
 			const text = "sp_wrapper on this machine is too old for reboot: nothing was run. Upgrade it."
 			a.endTarget(r, i, notStartedResult(model.ReasonDeclined, text))
 			a.finishRunIfDone(r)
 			return r.targetAt(i).responseToStartRequest(req.Nonce)
 		}
-		a.putReboot(r, model.RebootProgress{Target: i, Machine: wrapper.Machine, InitStart: wrapper.InitStart})
+		a.putReboot(r, model.RebootProgress{Target: i, Machine: wrapper.Machine, PID1Start: wrapper.PID1Start})
 	}
 
 	t := a.setTargetState(r, i, model.Granted)

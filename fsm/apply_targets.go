@@ -33,7 +33,7 @@ func (a *applier) setTargets(c *SetTargets) any {
 
 	// c.Attempt identifies the list. r.ReplaceAttempt identifies the list, if any, that was used to kill the commands
 	// of earlier runs (see below). That list is not used a second time.
-	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt
+	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.ListID
 	if r.State != model.RunClaimed || alreadyUsed {
 		return Done{} // a complete list was already applied, or the run has ended
 	}
@@ -42,11 +42,11 @@ func (a *applier) setTargets(c *SetTargets) any {
 	}
 
 	// Part 0 starts a new list. Later parts continue the stored one.
-	draft := partialMachineList{Attempt: c.Attempt}
+	draft := partialMachineList{Attempt: c.ListID}
 	if c.Part != 0 && r.draft != nil {
 		draft = *r.draft
 	}
-	if draft.Attempt != c.Attempt || c.Part < 0 || draft.NextPart < c.Part {
+	if draft.Attempt != c.ListID || c.Part < 0 || draft.NextPart < c.Part {
 		return newRefusal(model.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
 			c.Part, r.ID)
 	}
@@ -67,8 +67,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 			return Done{}
 		}
 	}
-	if a.s.forgetsDepartedMachines() && len(c.Left) > 0 {
-		a.s.mutableJob(r.Job).mutableStartOf(r.Num).addDeparted(c.Left)
+	if a.s.forgetsDepartedMachines() && len(c.DepartedMachines) > 0 {
+		a.s.mutableJob(r.Job).mutableStartOf(r.Num).addDeparted(c.DepartedMachines)
 	}
 	a.selectTargets(r)
 	return Done{}
@@ -77,7 +77,7 @@ func (a *applier) setTargets(c *SetTargets) any {
 // downFlags returns one flag for each machine in c.Machines, which is true if that machine is down.
 func (c *SetTargets) downFlags() []bool {
 	down := make([]bool, len(c.Machines))
-	for _, i := range c.Down {
+	for _, i := range c.DownIndexes {
 		if i >= 0 && i < len(down) {
 			down[i] = true
 		}
@@ -242,13 +242,13 @@ func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
 	a.emitTargetEvent(r, i, model.Event{
-		Type:    model.EventMachineResult,
-		Code:    int(t.Code),
-		State:   t.State.String(),
-		Text:    t.Text,
-		Again:   replacesAssumed,
-		Stored:  t.StoredBytes,
-		LeftOut: t.TruncatedBytes,
+		Type:         model.EventMachineResult,
+		Code:         int(t.Code),
+		State:        t.State.String(),
+		Text:         t.Text,
+		IsLateResult: replacesAssumed,
+		StoredBytes:  t.StoredBytes,
+		LeftOutBytes: t.TruncatedBytes,
 	})
 }
 

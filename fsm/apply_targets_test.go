@@ -18,7 +18,7 @@ func TestSetTargetsInParts(t *testing.T) {
 
 	applyPart := func(attempt string, n int, last bool, down []int, machines ...string) any {
 		return h.applyAsLeader(&SetTargets{
-			Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines,
+			Run: num, ListID: attempt, Part: n, Last: last, DownIndexes: down, Machines: machines,
 		})
 	}
 
@@ -65,8 +65,8 @@ func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
 
 				h.now += 1000
 				return h, &SetTargets{
-					Run: h.claim("j", t0+1).Run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"},
-					Down: test.down, Launch: launch,
+					Run: h.claim("j", t0+1).Run, ListID: "1", Last: true, Machines: []string{"a", "b", "c"},
+					DownIndexes: test.down, Launch: launch,
 				}
 			}
 
@@ -116,7 +116,8 @@ func TestNumberOfTargets(t *testing.T) {
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
 			h.applyAsLeader(&SetTargets{
-				Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"}, Down: test.down,
+				Run: num, ListID: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"},
+				DownIndexes: test.down,
 			})
 			launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
 			if !slices.Equal(launch.Machines, test.picked) || launch.AllMatched ||
@@ -142,8 +143,10 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 	j.NumberOfTargets = 1
 	h.configure(model.DefaultSettings(), j)
 	machines := []string{"a", "b", "c"}
-	started := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
-	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
+	started := h.apply(&StartRun{Request: model.StartRequest{
+		Job: "j", IdempotencyKey: "k", Machines: machines,
+	}}).(RunStarted)
+	h.applyAsLeader(&SetTargets{Run: started.Run, ListID: "1", Last: true, Machines: machines})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 	if !slices.Equal(launch.Machines, machines) {
 		t.Errorf("launched on %v, want all named machines", launch.Machines)
@@ -156,13 +159,13 @@ func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 	h := newHarness(t)
 	h.configure(model.DefaultSettings(), testJob("j"))
 	started := h.apply(&StartRun{
-		Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}},
+		Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Machines: []string{"a", "x"}},
 	}).(RunStarted)
-	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}})
+	h.applyAsLeader(&SetTargets{Run: started.Run, ListID: "1", Last: true, Machines: []string{"a"}})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 	unmatched := h.target(model.TargetRef{Run: started.Run, Target: 1})
 	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" ||
-		unmatched.State != model.NotStarted || unmatched.Code != 254 || unmatched.Presumed ||
+		unmatched.State != model.NotStarted || unmatched.Code != 254 || unmatched.Assumed ||
 		unmatched.Text != "not matched by the job's targets" {
 		t.Fatalf("launched on %v, unmatched target = %+v; want only a launched, x not started",
 			launch.Machines, unmatched)
@@ -223,7 +226,7 @@ func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 	run := h.claim("j", t0+1).Run
 	staleEnv := h.envelope()
 	staleEnv.Term = h.term
-	h.applyAsLeader(&SetTargets{Run: run, Attempt: "a", Last: true, Machines: []string{"m"}})
+	h.applyAsLeader(&SetTargets{Run: run, ListID: "a", Last: true, Machines: []string{"m"}})
 	h.term++
 	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), model.CodeNoLeader)
 	if got := h.run(run); len(got.Batches) != 0 || got.Counts[model.Launched] != 0 {
@@ -260,9 +263,11 @@ func TestLaunchAllMatched(t *testing.T) {
 
 			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 			r := h.apply(&StartRun{
-				Request: model.StartRequest{Job: "j", Key: "k", Machines: test.subset},
+				Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Machines: test.subset},
 			}).(RunStarted)
-			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
+			h.applyAsLeader(&SetTargets{
+				Run: r.Run, ListID: "1", Last: true, Machines: test.machines, DownIndexes: test.down,
+			})
 			launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch
 
 			if launch.AllMatched != test.want {
@@ -305,7 +310,7 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 				allowed := actual == from && validEnd
 				got := h.target(ref)
 				hasRightCode := got.Code == to.Code() || to == model.Failed
-				hasEnded := got.State == to && got.Presumed == (to == model.Lost) && hasRightCode
+				hasEnded := got.State == to && got.Assumed == (to == model.Lost) && hasRightCode
 				if (got.State != actual) != allowed || (allowed && !hasEnded) {
 					t.Fatalf("target in %s, ended as %s from %s: got %+v, want only valid transitions applied",
 						actual, to, from, got)
@@ -346,12 +351,12 @@ func TestRunsWithoutTargets(t *testing.T) {
 			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
-			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Machines: []string{"half"}})
+			h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Machines: []string{"half"}})
 			test.endRun(h, num)
 			if r := h.run(num); r.State != test.state || r.Text != test.text {
 				t.Fatalf("run has the wrong state or text: %+v", r)
 			}
-			if got := h.jobStatus("j").Active; got != boolToInt(test.state == model.RunClaimed) {
+			if got := h.jobStatus("j").ActiveRuns; got != boolToInt(test.state == model.RunClaimed) {
 				t.Fatalf("got %d active runs, want 1 if the run is still claimed, else 0", got)
 			}
 

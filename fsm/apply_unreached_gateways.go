@@ -2,9 +2,9 @@ package fsm
 
 import "slices"
 
-// MaxBlockedMachines is how many machines can have unreached gateways on record. One is enough to show the fault, and
-// the others report again.
-const MaxBlockedMachines = 100
+// MaxMachinesWithUnreachedGateways is how many machines can have unreached gateways on record. One is enough to show
+// the fault, and the others report again.
+const MaxMachinesWithUnreachedGateways = 100
 
 // SetUnreachedGateways is the command that records the gateways to which a machine can't connect. An empty list
 // deletes the machine's record.
@@ -19,7 +19,7 @@ func (*SetUnreachedGateways) Code() Code { return CodeSetUnreachedGateways }
 func (c *SetUnreachedGateways) apply(a *applier) any {
 	records := slices.DeleteFunc(slices.Clone(a.s.UnreachedGateways),
 		func(old SetUnreachedGateways) bool { return old.Machine == c.Machine })
-	if len(c.URLs) > 0 && len(records) < MaxBlockedMachines {
+	if len(c.URLs) > 0 && len(records) < MaxMachinesWithUnreachedGateways {
 		records = append(records, *c)
 	}
 	a.s.UnreachedGateways = records

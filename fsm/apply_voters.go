@@ -21,6 +21,6 @@ func (c *SetVoters) apply(a *applier) any {
 	return Done{}
 }
 
-// Voters returns the recorded number of voters, which is 0 before Rules9. If the cluster has had three voters and now
-// has fewer, shrunkMillis says since when. Otherwise it is 0.
-func (v *View) Voters() (count int, shrunkMillis int64) { return v.s.Voters, v.s.ShrunkMillis }
+// VoterCount returns the recorded number of voters, which is 0 before Rules9. If the cluster has had three voters and
+// now has fewer, shrunkMillis says since when. Otherwise it is 0.
+func (v *View) VoterCount() (count int, shrunkMillis int64) { return v.s.Voters, v.s.ShrunkMillis }

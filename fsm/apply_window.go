@@ -11,7 +11,7 @@ import (
 
 // A window is a period in which starts are skipped. It is either maintenance or a job's pause. Its scope says what it
 // covers: everything, a group, a job or a machine. Users set windows with SetWindow and SetWindows, and end them with
-// LiftWindow. Windows from the configuration files have the File field set, and follow those files instead.
+// LiftWindow. Windows from the configuration files have the FromFiles field set, and follow those files instead.
 
 // apply starts the maintenance window or pause now.
 func (c *SetWindow) apply(a *applier) any {
@@ -43,11 +43,11 @@ func (c *SetWindow) apply(a *applier) any {
 // replaces an equivalent one, the old start time is kept. The method emits an event if anything has changed.
 func (a *applier) storeUserWindow(w model.Window) model.Window {
 	// Overwrite the fields that the user doesn't get to choose.
-	w.File = false
-	w.OffMillis = 0 // not canceled
+	w.FromFiles = false
+	w.CanceledMillis = 0 // not canceled
 	w.Actor = a.env.Actor
 	w.Owner = a.windowOwner()
-	w.LeftStanding = false
+	w.SurvivedResume = false
 
 	stored, changed := a.s.setWindow(w)
 	if changed {
@@ -61,7 +61,7 @@ func (a *applier) windowOwner() string {
 	if !a.s.windowsHaveOwners() {
 		return ""
 	}
-	return model.Actor{Name: a.env.Actor, KeyPrefix: a.env.KeyPrefix}.Owner()
+	return model.Actor{Name: a.env.Actor, IdempotencyPrefix: a.env.KeyPrefix}.Owner()
 }
 
 // These limits keep it cheap to check a start against the maintenance windows.
@@ -100,7 +100,7 @@ func (a *applier) validateWindows(list []model.Window) *Refusal {
 
 	for i := range list {
 		w := &list[i]
-		lacksWildcard := w.Pattern && !model.IsPattern(w.Name)
+		lacksWildcard := w.IsPattern && !model.IsPattern(w.Name)
 		if !hasValidScope(w) || w.Pause || lacksWildcard {
 			return newRefusal(model.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
 		}
@@ -129,13 +129,13 @@ func (a *applier) checkPatternWindowLimit(list []model.Window) *Refusal {
 	newPatterns := 0
 	for i := range list {
 		w := &list[i]
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOwnAndOpen) {
+		if w.IsPattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOwnAndOpen) {
 			newPatterns++
 		}
 	}
 	existingPatterns := 0
 	for _, w := range a.s.windows.patterns {
-		if !w.File && isOpen(w) {
+		if !w.FromFiles && isOpen(w) {
 			existingPatterns++
 		}
 	}
@@ -167,7 +167,7 @@ func (c *MaintainFiles) apply(a *applier) any {
 	list := slices.Clone(a.s.windows.list)
 	activeIndex := map[configFileWindowKey]int{} // the position in list of each active window from the files
 	for i, w := range list {
-		if w.File && isWindowActive(w, a.env.Millis) {
+		if w.FromFiles && isWindowActive(w, a.env.Millis) {
 			activeIndex[configFileWindowKeyOf(w)] = i
 		}
 	}
@@ -244,11 +244,11 @@ func (c *LiftWindow) apply(a *applier) any {
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
 		switch {
 		case w.Pause != c.Pause || !isWindowActive(w, now):
-		case w.File:
+		case w.FromFiles:
 			result.File = true
-		case w.Pause && !w.LeftStanding && a.s.windowsHaveOwners():
+		case w.Pause && !w.SurvivedResume && a.s.windowsHaveOwners():
 			standing := *w
-			standing.LeftStanding = true
+			standing.SurvivedResume = true
 			a.s.windows.replace(w, &standing)
 		}
 	}
@@ -271,7 +271,7 @@ func describeWindow(w *model.Window) string {
 	if w.Pause {
 		kind = "pause"
 	}
-	if w.File {
+	if w.FromFiles {
 		return kind + " of the configuration files"
 	}
 

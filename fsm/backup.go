@@ -43,7 +43,7 @@ func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, 
 	meta.Targets = s.targetCount
 
 	out := backup.NewWriter(w, meta)
-	if meta.Output && output != nil {
+	if meta.WithOutput && output != nil {
 		if err := backUpAllOutput(out, s, output); err != nil {
 			return backup.Totals{}, err
 		}
@@ -154,24 +154,15 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 	return nil
 }
 
-// CheckBackup returns an error if the state in a backup is too damaged or too new to restore.
-//
-// It also returns the highest command code that the backup's cluster had used. Newer versions add higher codes. Every
-// node must support that code, because an older node would halt during the restore.
-func CheckBackup(chunks [][]byte) (used Code, err error) {
-	const nowMillis = 0 // the settings and the time affect only preview.Deletes
-	preview, err := PreviewBackup(chunks, model.DefaultSettings(), nowMillis)
-	return preview.Used, err
-}
-
 // BackupPreview describes what restoring a backup would do.
 type BackupPreview struct {
-	// Used is the highest command code that the backup's cluster had applied.
-	Used Code
-	// Pushed is true if a user pushed the backup's configuration. It then overrides the nodes' configuration files.
-	Pushed bool
-	// Output is how many bytes of output the backup's runs had stored. The backup may not contain that output.
-	Output int64
+	// HighestUsedCode is the highest command code that the backup's cluster had applied.
+	HighestUsedCode Code
+	// ConfigPushed is true if a user pushed the backup's configuration. It then overrides the nodes' configuration
+	// files.
+	ConfigPushed bool
+	// OutputBytes is how many bytes of output the backup's runs had stored. The backup may not contain that output.
+	OutputBytes int64
 	// Deletes estimates the history that retention would delete after the restore.
 	Deletes DeletionEstimate
 }
@@ -185,11 +176,13 @@ func PreviewBackup(chunks [][]byte, fileSettings model.Settings, nowMillis int64
 	if err != nil {
 		return BackupPreview{}, err
 	}
-	preview := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}
+	preview := BackupPreview{
+		HighestUsedCode: s.HighestCode, ConfigPushed: s.revision.Pushed, OutputBytes: int64(s.outputBytes),
+	}
 
 	// Estimate the deletions with the limits that will apply after the restore.
 	settings := fileSettings
-	if preview.Pushed {
+	if preview.ConfigPushed {
 		settings = s.revision.Settings
 	}
 	// Version 4 of the state machine's rules raised the default limits. Activate it in this temporary state.

@@ -10,7 +10,7 @@ import (
 // newDiskHarness configures three jobs that use a resource with one slot per machine. edit changes the job "j".
 func newDiskHarness(t *testing.T, edit func(*model.Job)) *harness {
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"disk": {Most: 1, Each: true}}
+	settings.Resources = map[string]model.Resource{"disk": {Slots: 1, PerMachine: true}}
 	jobs := []*model.Job{testJob("holder"), notifyingJob("j", 0, "ops"), testJob("other")}
 	for _, j := range jobs {
 		j.Uses = []string{"disk"}
@@ -23,10 +23,10 @@ func inBatchesOf(size int) func(*model.Job) {
 	return func(j *model.Job) { j.Batch.Size = size }
 }
 
-// assertNextLaunch launches a run's next batch, checks its machines, and checks that FindsPlace has predicted it.
+// assertNextLaunch launches a run's next batch, checks its machines, and checks that HasFreeSlot has predicted it.
 func (h *harness) assertNextLaunch(run uint64, want ...string) *model.Launch {
 	h.t.Helper()
-	findsPlace := h.store.View().FindsPlace(run)
+	findsPlace := h.store.View().HasFreeSlot(run)
 	launch := h.launchNext(run)
 	var got []string
 	if launch != nil {
@@ -67,7 +67,7 @@ func TestOnlyBatchesOfNamedMachinesWaitForBusyMachine(t *testing.T) {
 func TestRetryWaitsForItsFailedMachine(t *testing.T) {
 	h := newDiskHarness(t, func(j *model.Job) {
 		j.Batch.Size = 1
-		j.StopAfter.Machines = 1
+		j.StopAfterFailures.Machines = 1
 		j.Retry.Times = 1
 	})
 	first := h.launchManually("j", nil, "m1", "m2")
@@ -139,7 +139,7 @@ func TestRunStopsWaitingForMachineThatWillNotStart(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			h := newDiskHarness(t, func(j *model.Job) {
 				j.Batch.Size = 1
-				j.StopAfter.Machines = 1
+				j.StopAfterFailures.Machines = 1
 			})
 			h.launchManually("holder", nil, "m2")
 			first := h.launchManually("j", []string{"m1", "m2", "m3"})

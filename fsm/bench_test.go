@@ -25,7 +25,7 @@ import (
 func newBenchHarness(b *testing.B, jobs int, settings model.Settings) *harness {
 	b.Helper()
 	h := &harness{t: b, term: 1, now: t0 * 1000}
-	h.store = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
+	h.store = New(Options{FS: outlog.OS(), Dir: b.TempDir(), SpillFile: must(spill.Open(b.TempDir() + "/shelf"))})
 	h.apply(NewestRules())
 	b.Cleanup(func() {
 		if err := h.store.Close(); err != nil {
@@ -74,7 +74,7 @@ func (h *harness) applyEntry(data []byte) {
 func (h *harness) startAll(launch *model.Launch) {
 	h.t.Helper()
 	for i := range launch.Targets {
-		h.applyEntry(h.encodeEntry(&StartTarget{Ask: newGrantRequest(launch, i, 1)},
+		h.applyEntry(h.encodeEntry(&StartTarget{Request: newGrantRequest(launch, i, 1)},
 			&Report{
 				Reports: []model.Report{
 					{
@@ -224,10 +224,10 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 		r.Actor = a.env.Actor
 		r.Origin = a.env.Origin
 		a.registerNewRun(j, r)
-		(&SetTargets{Run: r.Num, Attempt: "1", Last: true, Machines: names}).apply(a)
+		(&SetTargets{Run: r.Num, ListID: "1", Last: true, Machines: names}).apply(a)
 		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
 		for i := range launch.Targets {
-			(&StartTarget{Ask: newGrantRequest(launch, i, 1)}).apply(a)
+			(&StartTarget{Request: newGrantRequest(launch, i, 1)}).apply(a)
 			rep := model.Report{
 				Ref:     targetRef(launch, i),
 				Nonce:   model.Nonce{1},
@@ -357,7 +357,7 @@ func restoreFromFile(b *testing.B, name string, targets int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	store := New(Options{FS: crashfs.New(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", SpillFile: must(spill.Open(name + ".shelf"))})
 	if err := store.Restore(f); err != nil {
 		b.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func runFilterFlags(r *run) uint8 {
 	if r.outputSize() > 0 {
 		flags |= rowHasOutput
 	}
-	if r.Counts.NotAllOK() {
+	if r.Counts.HasUnsuccessful() {
 		flags |= rowNotAllOK
 	}
 	if r.KilledBy != "" {

@@ -55,7 +55,7 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 				byEarlierToken: test.wantOthers, byLogin: test.wantOthers, byToken: model.StartCanceled,
 			} {
 				if p, _ := h.store.View().PlannedStart(id); p.State != want {
-					t.Errorf("the start with key %q is %s, want %s", p.Request.Key, p.State, want)
+					t.Errorf("the start with key %q is %s, want %s", p.Request.IdempotencyKey, p.State, want)
 				}
 			}
 		})
@@ -108,7 +108,7 @@ func forImmediateAndPlannedStarts(
 			overlapping.AllowOverlap = true
 			h.configure(model.DefaultSettings(), overlapping)
 			test(t, h, func(note string) *StartRun {
-				return &StartRun{Request: model.StartRequest{Job: "j", Key: "deploy-1", At: at, Note: note}}
+				return &StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "deploy-1", At: at, Note: note}}
 			})
 		})
 	}
@@ -185,7 +185,7 @@ func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
 				}})
 			}
 			plan := func(job string) any {
-				request := model.StartRequest{Job: job, Key: job, At: plannedAt, Machines: []string{"m"}}
+				request := model.StartRequest{Job: job, IdempotencyKey: job, At: plannedAt, Machines: []string{"m"}}
 				return h.apply(&StartRun{Request: request})
 			}
 			mustReject(t, plan("other"), model.CodeTooMany)

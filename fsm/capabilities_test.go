@@ -55,7 +55,7 @@ func TestCapabilitiesCovers(t *testing.T) {
 	if caps := (Capabilities{}); !caps.Supports(BaseCode) || caps.Supports(BaseCode+1) {
 		t.Error("zero Capabilities do not support codes up to exactly BaseCode")
 	}
-	rec := NodeRecord{Commands: 33, Envelope: 1, Snapshot: 1}
+	rec := NodeRecord{MaxCommandCode: 33, MaxEnvelopeVersion: 1, MaxSnapshotVersion: 1}
 	if caps := rec.Capabilities(); !caps.Supports(33) || caps.Supports(34) {
 		t.Errorf("capabilities = %+v, want support up to exactly code 33", caps)
 	}

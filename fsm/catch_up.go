@@ -132,7 +132,7 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 func (s *state) isCatchUpBlockedByActiveRun(j *job, def *model.Job) bool {
 	// With batch_size, a second run would put too many machines to work at once. With a queue, a second run would wait
 	// for the active run or kill it.
-	if def.Batch.Size > 0 || def.Queue != "" {
+	if def.Batch.Size > 0 || def.OverlapAction != "" {
 		return j.ActiveRuns > 0
 	}
 
@@ -270,7 +270,7 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	updated := *j.CatchUp
 	updated.Failed += failed
 	j.CatchUp = &updated
-	if s.wasStoppedByFailureLimit(r) || def.StopAfter.Reached(updated.Failed, updated.Total) {
+	if s.wasStoppedByFailureLimit(r) || def.StopAfterFailures.Reached(updated.Failed, updated.Total) {
 		s.endCatchUp(j, failureLimitText)
 	}
 }
@@ -279,7 +279,7 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 // limit. Failures in other runs don't count.
 func (s *state) reachedFailureLimit(r *run) bool {
 	def := s.definitionOfRun(r)
-	return def.StopAfter.Reached(r.failedAndTotalMachines(def))
+	return def.StopAfterFailures.Reached(r.failedAndTotalMachines(def))
 }
 
 // wasStoppedByFailureLimit reports whether the run left out some machines because it reached the job's

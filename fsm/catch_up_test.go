@@ -19,7 +19,7 @@ type catchUpHarness struct {
 func newCatchUpHarness(t *testing.T, change func(*model.Job)) *catchUpHarness {
 	h := &catchUpHarness{newHarness(t), testJob("j")}
 	h.job.CatchUp = time.Hour
-	h.job.Unreachable = model.FullShare
+	h.job.MaxUnreachable = model.FullShare
 	h.job.Notify = []string{"ops"}
 	h.edit(change)
 	return h
@@ -37,9 +37,9 @@ func (h *catchUpHarness) runScheduled(code int, unreachable ...string) *model.Ru
 	h.t.Helper()
 	h.now += 1000
 	num := h.claim("j", h.now/1000).Run
-	cmd := &SetTargets{Run: num, Attempt: "1", Last: true, Machines: append([]string{"up"}, unreachable...)}
+	cmd := &SetTargets{Run: num, ListID: "1", Last: true, Machines: append([]string{"up"}, unreachable...)}
 	for i := range unreachable {
-		cmd.Down = append(cmd.Down, i+1)
+		cmd.DownIndexes = append(cmd.DownIndexes, i+1)
 	}
 	mustAccept(h.t, h.applyAsLeader(cmd))
 	h.endTargets(h.launchNext(num), code)
@@ -68,7 +68,7 @@ func (h *catchUpHarness) startOn(machines ...string) *model.Run {
 	h.t.Helper()
 	h.now += 1000
 	result := h.apply(&StartRun{Request: model.StartRequest{
-		Job: "j", Key: formatRunID("j", h.now), Machines: machines,
+		Job: "j", IdempotencyKey: formatRunID("j", h.now), Machines: machines,
 	}})
 	mustAccept(h.t, result)
 	return h.run(result.(RunStarted).Run)
@@ -87,7 +87,7 @@ func (h *catchUpHarness) assertCandidates(want ...string) {
 func TestCatchUpRunsOnceOnMachinesThatAreBack(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	scheduled := h.runScheduled(1, "a", "b")
-	machines, until := h.store.View().AwaitedMachines(scheduled, h.now)
+	machines, until := h.store.View().CatchUpMachines(scheduled, h.now)
 	if !slices.Equal(machines, []string{"a", "b"}) || until != (scheduled.Tick+3600)*1000 {
 		t.Fatalf("awaited = %q until %d, want a and b for an hour after the tick", machines, until)
 	}
@@ -141,7 +141,7 @@ func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
 		h.assertCandidates()
 	})
 	t.Run("retry", func(t *testing.T) {
-		h := newCatchUpHarness(t, func(j *model.Job) { j.Unreachable, j.Retry = 0, model.Retry{Times: 1} })
+		h := newCatchUpHarness(t, func(j *model.Job) { j.MaxUnreachable, j.Retry = 0, model.Retry{Times: 1} })
 		_, launch := h.launchRetry(h.runScheduled(0, "a", "b").Num)
 		h.assertCandidates()
 		h.endTargets(launch, 1, asUnreachable)
@@ -160,14 +160,15 @@ func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
 func TestRetryWaitsForCatchUpAndSkipsItsMachines(t *testing.T) {
 	for _, allowOverlap := range []bool{false, true} {
 		h := newCatchUpHarness(t, func(j *model.Job) {
-			j.Unreachable = 0
+			j.MaxUnreachable = 0
 			j.Retry = model.Retry{Times: 1}
 			j.AllowOverlap = allowOverlap
 		})
 		scheduled := h.runScheduled(0, "a", "b")
 		catchUp := h.catchUp("a")
 		h.applyAsLeader(&RetryRuns{Runs: []uint64{scheduled.Num}})
-		if attempt := h.run(scheduled.Num).Attempt; attempt.RetryMillis <= h.now || len(h.store.View().Told()) > 0 {
+		if attempt := h.run(scheduled.Num).Attempt; attempt.RetryMillis <= h.now ||
+			len(h.store.View().RecentAlertEvents()) > 0 {
 			t.Errorf("overlap %t: attempt = %+v, want a postponed retry and no alert", allowOverlap, attempt)
 		}
 		h.finish(catchUp, 0)
@@ -243,7 +244,7 @@ func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			h := newCatchUpHarness(t, func(j *model.Job) {
-				j.Unreachable = 0
+				j.MaxUnreachable = 0
 				j.Retry = model.Retry{Times: 1}
 			})
 			h.runScheduled(0, "a", "b")
@@ -252,7 +253,7 @@ func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 			}
 
 			var ranOn []string
-			due, _ := h.store.View().Retries(h.now, 9)
+			due, _ := h.store.View().DueRetries(h.now, 9)
 			for _, num := range due {
 				if next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]; next != 0 {
 					retry := h.run(next)
@@ -291,7 +292,7 @@ func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
 func TestCatchUpWaitsForRunsOfJobWithBatchesOrQueue(t *testing.T) {
 	for name, change := range map[string]func(*model.Job){
 		"batch_size": func(j *model.Job) { j.Batch.Size = 1 },
-		"replace":    func(j *model.Job) { j.Queue = model.QueueReplace },
+		"replace":    func(j *model.Job) { j.OverlapAction = model.QueueReplace },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newCatchUpHarness(t, change)
@@ -368,7 +369,7 @@ func TestCatchUpEndText(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.want, func(t *testing.T) {
-			h := newCatchUpHarness(t, func(j *model.Job) { j.Batch.Size, j.StopAfter.Machines = 5, 1 })
+			h := newCatchUpHarness(t, func(j *model.Job) { j.Batch.Size, j.StopAfterFailures.Machines = 5, 1 })
 			r := h.runScheduled(0, "a", "b")
 
 			test.end(h, r)
@@ -385,7 +386,7 @@ func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
 	for _, end := range []string{"nothing", "kill", "edit"} {
 		h := newCatchUpHarness(t, nil)
 		settings := model.DefaultSettings()
-		settings.Resources = map[string]model.Resource{"db": {Most: 1}}
+		settings.Resources = map[string]model.Resource{"db": {Slots: 1}}
 		scheduled := h.runScheduled(0, "a")
 		h.job.Uses = []string{"db"}
 		h.configure(settings, h.job)
@@ -407,14 +408,14 @@ func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
 
 func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
 	limit := func(n int) func(*model.Job) {
-		return func(j *model.Job) { j.Batch.Size, j.StopAfter.Machines = 5, n }
+		return func(j *model.Job) { j.Batch.Size, j.StopAfterFailures.Machines = 5, n }
 	}
 	h := newCatchUpHarness(t, limit(1))
 	h.runScheduled(1, "a")
 	h.assertCandidates()
 
 	h = newCatchUpHarness(t, limit(1))
-	h.edit(func(j *model.Job) { j.Unreachable, j.Retry = 0, model.Retry{Times: 1} })
+	h.edit(func(j *model.Job) { j.MaxUnreachable, j.Retry = 0, model.Retry{Times: 1} })
 	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{h.runScheduled(0, "a", "b").Num}}).(RetryRunsResult).Runs[0]
 	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 1, asUnreachable)
 	h.assertCandidates()
@@ -461,8 +462,9 @@ func TestMachineThatIsUnreachableAgainStaysAwaited(t *testing.T) {
 	}
 	h.assertCandidates()
 	mustReject(t, h.apply(&Kill{Run: scheduled.Num}), model.CodeConflict) // there is no wait left to end
-	if status, _ := h.store.View().Job("j"); status.Failures != 0 || len(h.store.View().Told()) > 0 {
-		t.Errorf("the job has %d failures and alerts %+v, want none", status.Failures, h.store.View().Told())
+	if status, _ := h.store.View().Job("j"); status.FailureStreak != 0 || len(h.store.View().RecentAlertEvents()) > 0 {
+		t.Errorf("the job has %d failures and alerts %+v, want none", status.FailureStreak,
+			h.store.View().RecentAlertEvents())
 	}
 }
 
@@ -473,16 +475,16 @@ func TestCatchUpForgetsMachinesThatNoLongerMatch(t *testing.T) {
 	h.endTargets(h.launchNext(h.resolveTo(r.Num, "a")), 0)
 	h.applyAsLeader(&EndRun{Run: h.catchUp("c").Num, State: model.RunNoTargets})
 	h.assertCandidates()
-	if state := h.run(r.Num).State; state != model.RunOK || len(h.store.View().Told()) > 0 {
-		t.Errorf("the run is %s with alerts %+v, want ok and none", state, h.store.View().Told())
+	if state := h.run(r.Num).State; state != model.RunOK || len(h.store.View().RecentAlertEvents()) > 0 {
+		t.Errorf("the run is %s with alerts %+v, want ok and none", state, h.store.View().RecentAlertEvents())
 	}
 }
 
 func TestCatchUpMakesFailingJobRecover(t *testing.T) {
-	h := newCatchUpHarness(t, func(j *model.Job) { j.Unreachable = 0 })
+	h := newCatchUpHarness(t, func(j *model.Job) { j.MaxUnreachable = 0 })
 	h.runScheduled(0, "a")
 	h.finish(h.catchUp("a"), 0)
-	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != model.EventAlertEnded {
+	if events := h.store.View().RecentAlertEvents(); len(events) != 2 || events[1].Type != model.EventAlertEnded {
 		t.Errorf("alert events = %+v, want one that is raised and ended", events)
 	}
 }

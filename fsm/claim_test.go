@@ -31,7 +31,7 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
-	mark := h.jobStatus("j").Mark
+	mark := h.jobStatus("j").DecidedThrough
 
 	tests := []struct {
 		name  string
@@ -51,12 +51,12 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 		{
 			"a manual run's tick",
 			model.Claim{Job: "j", Digest: digest},
-			model.ClaimResult{Outcome: model.ClaimDecided},
+			model.ClaimResult{Outcome: model.ClaimAlreadyDecided},
 		},
 		{
 			"before 1970",
 			model.Claim{Job: "j", Digest: digest, Tick: -1},
-			model.ClaimResult{Outcome: model.ClaimDecided},
+			model.ClaimResult{Outcome: model.ClaimAlreadyDecided},
 		},
 		{
 			"the end of time",
@@ -65,17 +65,17 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 		},
 		{
 			"a skip beyond now",
-			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: model.SkipMissed},
+			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, LastTick: t0 + 101, Skip: model.SkipMissed},
 			model.ClaimResult{Outcome: model.ClaimEarly},
 		},
 		{
 			"a skip without an end",
-			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: model.SkipMissed},
+			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, LastTick: math.MaxInt64, Skip: model.SkipMissed},
 			model.ClaimResult{Outcome: model.ClaimEarly},
 		},
 	}
 
-	h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+	h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if got := h.applyClaims(test.claim)[0]; got != test.want {
@@ -83,8 +83,8 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 			}
 		})
 	}
-	if h.jobStatus("j").Mark != mark {
-		t.Errorf("mark = %d, want it unchanged", h.jobStatus("j").Mark)
+	if h.jobStatus("j").DecidedThrough != mark {
+		t.Errorf("mark = %d, want it unchanged", h.jobStatus("j").DecidedThrough)
 	}
 }
 
@@ -96,16 +96,16 @@ func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
 	res := h.applyClaims(model.Claim{
-		Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: model.SkipMaintenance,
+		Job: "j", Digest: digest, Tick: t0 + 1, LastTick: t0 + 50, Count: 50, Skip: model.SkipMaintenance,
 	})[0]
-	if res.Outcome != model.ClaimRun || h.jobStatus("j").Mark != t0+1 {
-		t.Fatalf("claim = %+v, mark = %d; want a run and mark t0+1", res, h.jobStatus("j").Mark)
+	if res.Outcome != model.ClaimRun || h.jobStatus("j").DecidedThrough != t0+1 {
+		t.Fatalf("claim = %+v, mark = %d; want a run and mark t0+1", res, h.jobStatus("j").DecidedThrough)
 	}
 	res = h.applyClaims(model.Claim{
-		Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: model.SkipNoLauncher,
+		Job: "j", Digest: digest, Tick: t0 + 10, LastTick: t0 + 19, Count: 1000, Skip: model.SkipNoLauncher,
 	})[0]
-	if res.Skip != model.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
-		t.Fatalf("claim = %+v, mark = %d; want SkipNoLauncher and mark t0+19", res, h.jobStatus("j").Mark)
+	if res.Skip != model.SkipNoLauncher || h.jobStatus("j").DecidedThrough != t0+19 {
+		t.Fatalf("claim = %+v, mark = %d; want SkipNoLauncher and mark t0+19", res, h.jobStatus("j").DecidedThrough)
 	}
 	if skips := h.store.View().Skips("j"); len(skips) != 1 || skips[0].Count != 10 || h.jobStatus("j").Skipped != 10 {
 		t.Fatalf("skips = %+v, want one series of 10", skips)
@@ -141,7 +141,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	}
 
 	// Lowering the high-water mark also starts a new series, because the same ticks are decided again.
-	h.applyAsLeader(&PullMarks{To: t0 + 4})
+	h.applyAsLeader(&PullMarks{RewindToUnix: t0 + 4})
 	h.claim("j", t0+5)
 	if got := h.store.View().Skips("j"); len(got) != 3 || got[2].First != t0+5 || got[2].Last != t0+5 {
 		t.Fatalf("skips = %+v, want a third series with only t0+5", got)
@@ -181,7 +181,7 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	h.now += 100 * hourMillis
 	skip(3000, 1)
 	h.now = correctTime
-	h.applyAsLeader(&PullMarks{To: h.now / 1000})
+	h.applyAsLeader(&PullMarks{RewindToUnix: h.now / 1000})
 	if got := skip(9000, 1); len(got) != maxSkipSeriesPerJob {
 		t.Errorf("kept %d series, want maxSkipSeriesPerJob", len(got))
 	}
@@ -218,9 +218,9 @@ func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
 	if res := h.claim("j", t0+10); res.Skip != model.SkipPaused || h.jobStatus("j").Paused == nil {
 		t.Fatalf("claim = %+v, want SkipPaused and the job paused", res)
 	}
-	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}))
+	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}))
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
-	if res := h.claim("j", t0+9); res.Outcome != model.ClaimDecided {
+	if res := h.claim("j", t0+9); res.Outcome != model.ClaimAlreadyDecided {
 		t.Fatalf("claim of an earlier tick = %+v, want ClaimDecided", res)
 	}
 	h.now += 1000
@@ -235,15 +235,15 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("j"))
 
 	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j"}}), model.CodeInvalid)
-	first := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
+	first := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Parent: "p"}}).(RunStarted)
 	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 ||
-		r.Key != "k" {
+		r.IdempotencyKey != "k" {
 		t.Fatalf("run = %+v, want a rerun of p by tester with key k and no tick", r)
 	}
 
 	h.apply(&Kill{Run: first.Run})
 	start := func() any {
-		return h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Parent: "p"}})
+		return h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Parent: "p"}})
 	}
 	h.now += idempotencyKeyTTLMillis
 	h.apply(&Retain{})
@@ -274,7 +274,7 @@ func TestStartRunRejectionIncludesEndOfMaintenance(t *testing.T) {
 			win.UntilMillis = h.now + length.Milliseconds()
 		}
 		h.apply(&SetWindow{Window: win})
-		refusal := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
+		refusal := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}).(*Refusal)
 		if refusal.Message != want {
 			t.Errorf("%s: message = %q, want %q", length, refusal.Message, want)
 		}
@@ -286,7 +286,7 @@ func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 		"spctl maintenance off --all":     {Scope: model.ScopeAll},
 		"spctl maintenance off --group g": {Scope: model.ScopeGroup, Name: "g"},
 		"spctl maintenance off --job j":   {Scope: model.ScopeJob, Name: "j", Reason: "SAN"},
-		"saltpeter_maintenance":           {Scope: model.ScopeAll, File: true},
+		"saltpeter_maintenance":           {Scope: model.ScopeAll, FromFiles: true},
 	}
 	for want, win := range tests {
 		if got := howToEndMaintenance(&win); !strings.Contains(got, want) {
@@ -306,19 +306,19 @@ func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
 	claim := model.Claim{
-		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: model.SkipChanged,
+		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, LastTick: t0 + 12, Count: 3, Skip: model.SkipChanged,
 	}
-	if got := h.applyClaims(claim)[0]; got.Outcome != model.ClaimRun || h.jobStatus("j").Mark != t0+10 {
+	if got := h.applyClaims(claim)[0]; got.Outcome != model.ClaimRun || h.jobStatus("j").DecidedThrough != t0+10 {
 		t.Errorf("before Rules3: claim = %+v, want a run and mark t0+10", got)
 	}
 	h.apply(NewestRules())
-	claim.Tick, claim.Last = t0+20, t0+22
+	claim.Tick, claim.LastTick = t0+20, t0+22
 	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
 	want := (model.Skip{Reason: model.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})
 	if got.Skip != model.SkipChanged || len(skips) != 1 || skips[0] != want {
 		t.Errorf("claim = %+v, skips = %+v; want one SkipChanged series", got, skips)
 	}
-	if h.jobStatus("j").Mark != t0+22 {
-		t.Errorf("mark = %d, want t0+22", h.jobStatus("j").Mark)
+	if h.jobStatus("j").DecidedThrough != t0+22 {
+		t.Errorf("mark = %d, want t0+22", h.jobStatus("j").DecidedThrough)
 	}
 }

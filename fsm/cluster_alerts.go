@@ -92,7 +92,7 @@ func (s *state) channelsOfClusterAlert(alert *model.Alert) []string {
 
 	anyWorks := slices.ContainsFunc(settings.Notify, func(name string) bool {
 		i, found := s.findFeedReader(model.ReaderOfChannel(name))
-		return name != alert.Name && found && s.Readers[i].Problem == ""
+		return name != alert.Name && found && s.Readers[i].StallReason == ""
 	})
 	var others []string
 	for i := range settings.Channels {
@@ -117,11 +117,11 @@ func (a *applier) emitClusterAlertEvent(eventType model.EventType, alert *model.
 
 func newClusterAlertEvent(eventType model.EventType, alert *model.Alert) model.Event {
 	return model.Event{
-		Type:     eventType,
-		State:    string(alert.Kind),
-		Name:     alert.Name,
-		Text:     alert.Text,
-		Channels: alert.Channels,
-		Since:    alert.Millis,
+		Type:        eventType,
+		State:       string(alert.Kind),
+		Name:        alert.Name,
+		Text:        alert.Text,
+		Channels:    alert.Channels,
+		SinceMillis: alert.Millis,
 	}
 }

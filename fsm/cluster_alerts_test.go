@@ -30,14 +30,14 @@ func TestAlertAboutChannelGoesToOtherChannels(t *testing.T) {
 			h.configure(settings)
 			for _, name := range test.failing {
 				mustAccept(t, h.apply(&MoveReader{Reader: model.FeedReader{
-					Name: model.ReaderOfChannel(name), Next: h.store.View().NextEventSeq(), Problem: "down",
+					Name: model.ReaderOfChannel(name), Next: h.store.View().NextEventSeq(), StallReason: "down",
 				}}))
 			}
 			alert := model.Alert{Kind: model.AlertChannel, Name: test.failing[0]}
 
 			mustAccept(t, h.apply(&SetAlerts{Alerts: []model.Alert{alert}}))
 
-			if got := h.store.View().Told(); len(got) != 1 || !slices.Equal(got[0].Channels, test.want) {
+			if got := h.store.View().RecentAlertEvents(); len(got) != 1 || !slices.Equal(got[0].Channels, test.want) {
 				t.Errorf("events = %+v, want one for %v", got, test.want)
 			}
 		})

@@ -25,7 +25,7 @@ func (h *harness) startManually(job string, parameters map[string]string) uint64
 	h.t.Helper()
 	h.now += 1000
 	result := h.apply(&StartRun{
-		Request: model.StartRequest{Job: job, Key: formatRunID(job, h.now), Parameters: parameters},
+		Request: model.StartRequest{Job: job, IdempotencyKey: formatRunID(job, h.now), Parameters: parameters},
 	})
 	mustAccept(h.t, result)
 	return result.(RunStarted).Run
@@ -34,7 +34,7 @@ func (h *harness) startManually(job string, parameters map[string]string) uint64
 // resolveTo sets the machines of a run, and returns the run's number for chaining.
 func (h *harness) resolveTo(run uint64, machines ...string) uint64 {
 	h.t.Helper()
-	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: machines}))
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: run, ListID: "1", Last: true, Machines: machines}))
 	return run
 }
 
@@ -51,7 +51,7 @@ func (h *harness) launchNext(run uint64) *model.Launch {
 func (h *harness) configureResource(resource string, jobNames ...string) {
 	h.t.Helper()
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{resource: {Most: 1}}
+	settings.Resources = map[string]model.Resource{resource: {Slots: 1}}
 	var jobs []*model.Job
 	for _, name := range jobNames {
 		j := testJob(name)
@@ -70,7 +70,7 @@ func TestRunsTakeTurnsAtResource(t *testing.T) {
 		}
 		order := ""
 		for range 5 {
-			next := slices.IndexFunc(runs, h.store.View().FindsPlace)
+			next := slices.IndexFunc(runs, h.store.View().HasFreeSlot)
 			if next < 0 {
 				t.Fatalf("no run gets the free slot after %q", order)
 			}
@@ -138,7 +138,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 
 	configure := func(h *harness, parameters map[string]string) {
 		j := testJob("clean")
-		j.Queue = model.QueueWait
+		j.OverlapAction = model.QueueWait
 		j.Retry = model.Retry{Times: 1}
 		j.Parameters = parameters
 		h.configure(model.DefaultSettings(), j)
@@ -172,7 +172,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 			h.endTargets(launch, 1)
 			h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}})
 			attempt := h.run(launch.Run).Attempt
-			rejected := attempt.Next == "" && strings.Contains(attempt.Dropped, problem)
+			rejected := attempt.Next == "" && strings.Contains(attempt.DropReason, problem)
 			if rejected != (isRules5 && problem != "") {
 				t.Errorf("%q: retry = %+v, want invalid parameters rejected under Rules5 only", problem, attempt)
 			}
@@ -191,7 +191,7 @@ func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 			prune := testJob("prune")
 			prune.AfterAll = []string{"copy", "dump"}
 			h.configure(model.DefaultSettings(), testJob("copy"), testJob("dump"), prune)
-			isRunning := func() bool { return h.jobStatus("prune").Active > 0 }
+			isRunning := func() bool { return h.jobStatus("prune").ActiveRuns > 0 }
 
 			h.runToEnd("copy", 0)
 			outdate(h)
@@ -219,7 +219,8 @@ func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 		h.applyAsLeader(&RetryRuns{Runs: []uint64{first}})
 		retry := h.launchNext(h.resolveTo(first+1, "m1"))
 		h.endTargets(retry, 1)
-		mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "ticket", Key: "k", Parent: retry.RunID}}))
+		mustAccept(t,
+			h.apply(&StartRun{Request: model.StartRequest{Job: "ticket", IdempotencyKey: "k", Parent: retry.RunID}}))
 		rerun := h.launchNext(h.resolveTo(first+2, "m1"))
 		for _, launch := range []*model.Launch{retry, rerun} {
 			if got := launch.Variables["SP_AFTER"]; (got == want) != isRules5 {
@@ -233,7 +234,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 	for _, queue := range []string{model.QueueWait, model.QueueReplace} {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			j := testJob("j")
-			j.Queue, j.Retry = queue, model.Retry{Times: 1}
+			j.OverlapAction, j.Retry = queue, model.Retry{Times: 1}
 			h.configure(model.DefaultSettings(), j)
 
 			first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
@@ -244,7 +245,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 			h.launchNext(h.startOn([]string{"m1"}, "m1"))
 			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(RetryRunsResult).Runs[0]
 
-			if waits := h.store.View().Held(retry) != nil; waits == isRules5 {
+			if waits := h.store.View().BlockingRun(retry) != nil; waits == isRules5 {
 				t.Fatalf("overlap: %s: retry waits = %t, want true only before Rules5", queue, waits)
 			}
 
@@ -258,13 +259,15 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 func TestWaitsForReturnsOnlyFullResources(t *testing.T) {
 	h := newHarness(t)
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"db": {Most: 5}, "disk": {Most: 1, Each: true}, "*": {Most: 9}}
+	settings.Resources = map[string]model.Resource{
+		"db": {Slots: 5}, "disk": {Slots: 1, PerMachine: true}, "*": {Slots: 9},
+	}
 	a, b := testJob("a"), testJob("b")
 	a.Uses, b.Uses = []string{"db", "disk"}, []string{"db", "disk"}
 	h.configure(settings, a, b)
 	h.launchNext(h.resolveTo(h.startManually("a", nil), "m1"))
 	second := h.resolveTo(h.startManually("b", nil), "m1")
-	if got := h.store.View().WaitsFor(second); got != "disk" {
+	if got := h.store.View().WaitReason(second); got != "disk" {
 		t.Errorf("WaitsFor = %q, want disk", got)
 	}
 }
@@ -274,7 +277,7 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 	j := testJob("j")
 	j.AllowOverlap = true
 	h.configure(model.DefaultSettings(), j)
-	older := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
+	older := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Machines: []string{"m"}}})
 	newer := h.runToEnd("j", 1)
 
 	h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: model.RunLaunchFailed})
@@ -287,7 +290,7 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		settings := model.DefaultSettings()
-		settings.Resources = map[string]model.Resource{"db": {Most: 1}, "disk": {Most: 1, Each: true}}
+		settings.Resources = map[string]model.Resource{"db": {Slots: 1}, "disk": {Slots: 1, PerMachine: true}}
 		large, small := testJob("large"), testJob("small")
 		large.Uses, small.Uses = []string{"db", "disk"}, []string{"disk"}
 		h.configure(settings, large, small)
@@ -321,7 +324,7 @@ func TestMissedStartWithinIsNoFailureUnderMaintenance(t *testing.T) {
 func TestLateQueuedStartIsDroppedUnderMaintenance(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue = model.QueueWait
+		j.OverlapAction = model.QueueWait
 		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")
@@ -341,7 +344,7 @@ func TestAfterListForgetsSuccessWhileRetryIsPending(t *testing.T) {
 		h.runToEnd("a", 0)
 		h.runToEnd("a", 1)
 		h.runToEnd("b", 0)
-		if started := h.jobStatus("last").Active > 0; started == isRules5 {
+		if started := h.jobStatus("last").ActiveRuns > 0; started == isRules5 {
 			t.Errorf("started after a failed again = %t, want true only before Rules5", started)
 		}
 	})
@@ -358,7 +361,7 @@ func TestSkippedStartKeepsSuccessesOfAfterList(t *testing.T) {
 		h.runToEnd("b", 0)
 		h.now += 10_000
 		h.runToEnd("a", 0)
-		if started := h.jobStatus("last").Active > 0; started != isRules5 {
+		if started := h.jobStatus("last").ActiveRuns > 0; started != isRules5 {
 			t.Errorf("started after the maintenance = %t, want true under Rules5 only", started)
 		}
 	})
@@ -372,10 +375,10 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	j.Batch.Size = 1
 	h.configure(model.DefaultSettings(), j)
 	run := h.resolveTo(h.startManually("j", nil), "m1", "m2", "m3")
-	first, _ := h.store.View().StartBy(run)
+	first, _ := h.store.View().StartDeadline(run)
 	h.endTargets(h.launchNext(run), 0)
 	h.endTargets(h.launchNext(run), 0)
-	if last, _ := h.store.View().StartBy(run); last-first != 2*j.Splay.Milliseconds() {
+	if last, _ := h.store.View().StartDeadline(run); last-first != 2*j.Splay.Milliseconds() {
 		t.Errorf("two batches moved the deadline by %d ms, want twice the splay", last-first)
 	}
 }
@@ -388,7 +391,7 @@ func TestStartByReportsMissingLeaderForLateClaim(t *testing.T) {
 		h.configure(model.DefaultSettings(), j)
 		h.now += time.Hour.Milliseconds()
 		run := h.claim("j", h.now/1000-late).Run
-		if _, reason := h.store.View().StartBy(run); !strings.HasPrefix(reason, want) {
+		if _, reason := h.store.View().StartDeadline(run); !strings.HasPrefix(reason, want) {
 			t.Errorf("claimed %d s late: reason = %q, want prefix %q", late, reason, want)
 		}
 	}
@@ -414,13 +417,13 @@ func TestLaunchedMachineMissesStartWithin(t *testing.T) {
 func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue, j.StartWithin = model.QueueWait, time.Minute
+		j.OverlapAction, j.StartWithin = model.QueueWait, time.Minute
 		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")
 		j.StartWithin = 0
 		h.configure(model.DefaultSettings(), j)
-		if limit, _ := h.store.View().StartBy(queued); (limit == 0) != isRules5 {
+		if limit, _ := h.store.View().StartDeadline(queued); (limit == 0) != isRules5 {
 			t.Errorf("StartBy = %d, want no deadline under Rules5 only", limit)
 		}
 	})

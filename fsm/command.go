@@ -90,8 +90,8 @@ type Envelope struct {
 	Actor string `cbor:"3,keyasint,omitempty"`
 	// Origin is where the command came from, such as a node.
 	Origin string `cbor:"4,keyasint,omitempty"`
-	// Request is the ID of the request that caused the command, if any.
-	Request string `cbor:"5,keyasint,omitempty"`
+	// RequestID is the ID of the request that caused the command, if any.
+	RequestID string `cbor:"5,keyasint,omitempty"`
 	// Groups limits the actor to the jobs of these groups. Empty means all groups. Older versions don't know this
 	// field, but they also have no tokens that would set it.
 	Groups []string `cbor:"6,keyasint,omitempty"`
@@ -212,10 +212,10 @@ type ApplyConfig struct {
 	// Pushed is true if a user pushed this revision. The nodes then ignore their own configuration files, until a
 	// revision made from those files is applied.
 	Pushed bool `cbor:"8,keyasint,omitempty"`
-	// From is the number of the revision that this one is based on. It is set in the last part. The command is rejected
-	// if a different revision is active. The value 0 disables this check, except in a pushed revision, where it means
-	// that the cluster must not have a revision yet.
-	From uint64 `cbor:"9,keyasint,omitempty"`
+	// BaseRevision is the number of the revision that this one is based on. It is set in the last part. The command is
+	// rejected if a different revision is active. The value 0 disables this check, except in a pushed revision, where
+	// it means that the cluster must not have a revision yet.
+	BaseRevision uint64 `cbor:"9,keyasint,omitempty"`
 	// By is the user who asked to activate a node's files. It is set in the last part.
 	By string `cbor:"10,keyasint,omitempty"`
 	// Files continues the list of the revision's files.
@@ -229,7 +229,7 @@ type ClaimRuns struct {
 	Claims []model.Claim `cbor:"1,keyasint"`
 }
 
-// StartRun is the command that starts a manual run of a job. If Request.At is set, it plans the run for that time
+// StartRun is the command that starts a manual run of a job. If RequestID.At is set, it plans the run for that time
 // instead. Request.Key must be set.
 type StartRun struct {
 	Request model.StartRequest `cbor:"1,keyasint"`
@@ -239,19 +239,19 @@ type StartRun struct {
 // across several commands. If several lists are sent for one run, the first complete list wins.
 type SetTargets struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Attempt identifies the list, and is the same in all its parts.
-	Attempt string `cbor:"2,keyasint"`
+	// ListID identifies the list, and is the same in all its parts.
+	ListID string `cbor:"2,keyasint"`
 	// Part is the number of this part. Part 0 starts the list over.
 	Part     int      `cbor:"3,keyasint,omitempty"`
 	Last     bool     `cbor:"4,keyasint,omitempty"`
 	Machines []string `cbor:"5,keyasint,omitempty"`
-	// Down holds the indexes in Machines of the machines that are down.
-	Down []int `cbor:"6,keyasint,omitempty"`
+	// DownIndexes holds the indexes in Machines of the machines that are down.
+	DownIndexes []int `cbor:"6,keyasint,omitempty"`
 	// Launch makes the command also launch the first batch. It then returns the same result as LaunchBatch.
 	Launch bool `cbor:"7,keyasint,omitempty"`
-	// Left lists machines on which the job has failed, and which its targets no longer match. It is set in the last
-	// part, and only for a run on named machines.
-	Left []string `cbor:"8,keyasint,omitempty"`
+	// DepartedMachines lists machines on which the job has failed, and which its targets no longer match. It is set in
+	// the last part, and only for a run on named machines.
+	DepartedMachines []string `cbor:"8,keyasint,omitempty"`
 }
 
 // LaunchBatch is the command that launches a run on its next batch of machines, under a new launch ID.
@@ -263,7 +263,7 @@ type LaunchBatch struct {
 
 // StartTarget is the command by which a wrapper asks for permission to start the job on its machine.
 type StartTarget struct {
-	Ask model.GrantRequest `cbor:"1,keyasint"`
+	Request model.GrantRequest `cbor:"1,keyasint"`
 }
 
 // RefuseLock is the command by which a wrapper reports that it can't start the job, because another process on its
@@ -315,23 +315,23 @@ type LiftWindow model.WindowFilter
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
 type Retain struct {
-	// Round is a sequence number that makes the command safe to repeat (see View.NextRetentionNumber). A command with
+	// Round is a sequence number that makes the command safe to repeat (see View.NextRetentionRound). A command with
 	// Round 0 is always applied. It measures ages from its own timestamp, without the usual protection against clock
 	// jumps.
 	Round uint64 `cbor:"1,keyasint,omitempty"`
-	// Doubt is true if the proposer's clock may be wrong. The history then doesn't age.
-	Doubt bool `cbor:"2,keyasint,omitempty"`
-	// Output and Feed are how many bytes of command output and of events fit on the smallest disk of any node. They
-	// lower the output_total and feed_total limits; 0 leaves a limit unchanged. Output can also raise its limit if no
-	// configuration file sets output_total.
-	Output int64 `cbor:"3,keyasint,omitempty"`
-	Feed   int64 `cbor:"4,keyasint,omitempty"`
-	// Disk records how Output was determined, for warnings and for the next leader.
+	// ClockUntrusted is true if the proposer's clock may be wrong. The history then doesn't age.
+	ClockUntrusted bool `cbor:"2,keyasint,omitempty"`
+	// MaxOutputBytes and MaxFeedBytes are how many bytes of command output and of events fit on the smallest disk of
+	// any node. They lower the output_total and feed_total limits; 0 leaves a limit unchanged. MaxOutputBytes can also
+	// raise its limit if no configuration file sets output_total.
+	MaxOutputBytes int64 `cbor:"3,keyasint,omitempty"`
+	MaxFeedBytes   int64 `cbor:"4,keyasint,omitempty"`
+	// Disk records how MaxOutputBytes was determined, for warnings and for the next leader.
 	Disk DiskLimit `cbor:"5,keyasint,omitzero"`
 }
 
 // CompactOutput is the command that frees the disk space of deleted output. It merges the output store's segment files
-// From through To into one file. The segments must no longer be open for writing.
+// From through RewindToUnix into one file. The segments must no longer be open for writing.
 type CompactOutput struct {
 	From uint64 `cbor:"1,keyasint"`
 	To   uint64 `cbor:"2,keyasint"`
@@ -347,32 +347,33 @@ type NodeRecord struct {
 	ID      string `cbor:"1,keyasint"`
 	Name    string `cbor:"2,keyasint"`
 	Version string `cbor:"3,keyasint,omitempty"`
-	// Commands is the highest command code that the node supports.
-	Commands int `cbor:"4,keyasint,omitempty"`
+	// MaxCommandCode is the highest command code that the node supports.
+	MaxCommandCode int `cbor:"4,keyasint,omitempty"`
 	// Gateway is the URL at which wrappers reach the node.
 	Gateway string `cbor:"5,keyasint,omitempty"`
-	// Files is the digest of the node's configuration files.
-	Files string `cbor:"6,keyasint,omitempty"`
-	// Envelope is the highest version of the command encoding that the node can read.
-	Envelope int `cbor:"7,keyasint,omitempty"`
-	// Snapshot is the highest version of the snapshot format that the node can read.
-	Snapshot int `cbor:"8,keyasint,omitempty"`
-	// Salt is true if the node runs on the same host as a Salt master.
-	Salt bool `cbor:"9,keyasint,omitempty"`
-	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
-	// before that index, the node was started from an old copy of its disk.
-	Log uint64 `cbor:"10,keyasint,omitempty"`
-	// FilesOver is the digest of the configuration that was active when this node's own files last changed.
-	FilesOver string `cbor:"11,keyasint,omitempty"`
+	// FilesDigest is the digest of the node's configuration files.
+	FilesDigest string `cbor:"6,keyasint,omitempty"`
+	// MaxEnvelopeVersion is the highest version of the command encoding that the node can read.
+	MaxEnvelopeVersion int `cbor:"7,keyasint,omitempty"`
+	// MaxSnapshotVersion is the highest version of the snapshot format that the node can read.
+	MaxSnapshotVersion int `cbor:"8,keyasint,omitempty"`
+	// OnSaltMaster is true if the node runs on the same host as a OnSaltMaster master.
+	OnSaltMaster bool `cbor:"9,keyasint,omitempty"`
+	// MinLogIndex is the index of an entry that has been in the node's log for at least an hour. If the node's log
+	// later ends before that index, the node was started from an old copy of its disk.
+	MinLogIndex uint64 `cbor:"10,keyasint,omitempty"`
+	// FilesBaseDigest is the digest of the configuration that was active when this node's own files last changed.
+	FilesBaseDigest string `cbor:"11,keyasint,omitempty"`
 	// Host is the host name of the node's operating system.
 	Host string `cbor:"12,keyasint,omitempty"`
 }
 
 // PullMarks is the command that rewinds the jobs' schedules after a clock was set too far ahead. Each job remembers the
-// latest scheduled time that it has run or skipped. If that time is later than the To field, the command moves it back.
+// latest scheduled time that it has run or skipped. If that time is later than the RewindToUnix field, the command
+// moves it back.
 type PullMarks struct {
-	// To is the time to rewind to, in Unix seconds.
-	To int64 `cbor:"1,keyasint"`
+	// RewindToUnix is the time to rewind to, in Unix seconds.
+	RewindToUnix int64 `cbor:"1,keyasint"`
 }
 
 // BeginEpoch is the command that abandons all work in progress after the cluster was restored, or recovered from losing
@@ -400,8 +401,8 @@ type RevokeToken struct {
 // SetLaunchKey is the command that selects the cluster key for future launches. The cluster key is the secret from
 // which the wrappers' credentials are derived.
 type SetLaunchKey struct {
-	// Key is the ID of the key, not the secret itself.
-	Key string `cbor:"1,keyasint"`
+	// KeyID is the ID of the key, not the secret itself.
+	KeyID string `cbor:"1,keyasint"`
 }
 
 // RestorePart is the command that uploads one part of a backup (see internal/storage/backup). A later Restore command
@@ -426,8 +427,8 @@ type Restore struct {
 	ID string `cbor:"1,keyasint"`
 	// Parts is the number of parts that were uploaded.
 	Parts int `cbor:"2,keyasint"`
-	// Foreign allows the backup to come from a different cluster.
-	Foreign bool `cbor:"3,keyasint,omitempty"`
+	// AllowOtherCluster allows the backup to come from a different cluster.
+	AllowOtherCluster bool `cbor:"3,keyasint,omitempty"`
 }
 
 // ForgetNode is the command that deletes the NodeRecord of a node that is no longer a member.
@@ -440,23 +441,23 @@ type ForgetNode struct {
 type LoseSegments struct {
 	// Round is a sequence number that makes the command safe to repeat (see View.NextLossRound).
 	Round uint64 `cbor:"1,keyasint"`
-	// Feed is true if the segments belong to the change feed, and false if they hold output.
-	Feed     bool          `cbor:"2,keyasint,omitempty"`
+	// InFeed is true if the segments belong to the change feed, and false if they hold output.
+	InFeed   bool          `cbor:"2,keyasint,omitempty"`
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
 // LostSegment identifies a segment file of output or events that is missing on every node.
 type LostSegment struct {
-	// No and Last are the first and last segment number that the file covers. They differ after a compaction.
-	No   uint64 `cbor:"1,keyasint"`
-	Last uint64 `cbor:"2,keyasint"`
+	// FirstNo and LastNo are the first and last segment number that the file covers. They differ after a compaction.
+	FirstNo uint64 `cbor:"1,keyasint"`
+	LastNo  uint64 `cbor:"2,keyasint"`
 	// Gen is how many times the segment has been compacted.
 	Gen uint32 `cbor:"3,keyasint,omitempty"`
 }
 
-// ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that Salt runs the job
-// directly. The machines get permission to start right away. Their results arrive in Report commands, which carry
-// model.WrapperlessNonce in place of a wrapper's nonce.
+// ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that OnSaltMaster runs
+// the job directly. The machines get permission to start right away. Their results arrive in Report commands, which
+// carry model.WrapperlessNonce in place of a wrapper's nonce.
 type ExecuteBatch struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Batch is the number of the batch, counted from 0.

@@ -17,7 +17,7 @@ var updateGolden = flag.Bool("update", false, "write golden files anew (codes.go
 
 // goldenEnvelope is the envelope for goldenCommands. Both have their fields set, so that the encodings show the field
 // numbers.
-var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Origin: "unix socket", Request: "r-1"}
+var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Origin: "unix socket", RequestID: "r-1"}
 
 func goldenCommands() []Command {
 	digest := model.DigestOf([]byte("definition"))
@@ -39,20 +39,22 @@ func goldenCommands() []Command {
 		},
 		&ClaimRuns{
 			Claims: []model.Claim{
-				{Job: "j", Digest: digest, Tick: 1795392000, Skip: model.SkipMissed, Last: 1795392009,
+				{Job: "j", Digest: digest, Tick: 1795392000, Skip: model.SkipMissed, LastTick: 1795392009,
 					Count: 10, Cause: "tick"},
 			},
 		},
 		&StartRun{
-			Request: model.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"},
+			Request: model.StartRequest{
+				Job: "j", IdempotencyKey: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1",
+			},
 		},
-		&SetTargets{Run: 9, Attempt: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, Down: []int{1}},
+		&SetTargets{Run: 9, ListID: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, DownIndexes: []int{1}},
 		&LaunchBatch{Run: 9, Batch: 1},
-		&StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: ref, Nonce: model.Nonce{1}, Ask: 2}},
-		&RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: ref, Text: "held"}},
+		&StartTarget{Request: model.GrantRequest{Wrapper: wrapper, Ref: ref, Nonce: model.Nonce{1}, RequestNum: 2}},
+		&RefuseLock{Refusal: model.LockRefusal{Wrapper: wrapper, Ref: ref, Text: "held"}},
 		&Report{Reports: []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: []model.Update{
 			{Kind: model.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},
-			{Kind: model.UpdateSkip, Seq: 2, Skipped: 3, Covers: 4},
+			{Kind: model.UpdateSkip, Seq: 2, SkippedBytes: 3, SeqSpan: 4},
 			{Kind: model.UpdateResult, Seq: 6, Code: 143, Signal: 15, Cause: model.EndKill, Text: "t"}}}}},
 		&EndTargets{
 			Run:  9,
@@ -62,22 +64,24 @@ func goldenCommands() []Command {
 		&Kill{Run: 9, Machines: []string{"m"}},
 		&SetWindow{
 			Window: model.Window{
-				Scope:       model.ScopeJob,
-				Name:        "j",
-				Pause:       true,
-				File:        true,
-				FromMillis:  1,
-				UntilMillis: 2,
-				OffMillis:   3,
-				Actor:       "a",
-				Reason:      "r",
+				Scope:          model.ScopeJob,
+				Name:           "j",
+				Pause:          true,
+				FromFiles:      true,
+				FromMillis:     1,
+				UntilMillis:    2,
+				CanceledMillis: 3,
+				Actor:          "a",
+				Reason:         "r",
 			},
 		},
 		&LiftWindow{Scope: model.ScopeJob, Name: "j", Pause: true},
-		&Retain{Round: 4, Doubt: true},
+		&Retain{Round: 4, ClockUntrusted: true},
 		&CompactOutput{From: 1, To: 2},
-		&SetNode{Node: NodeRecord{ID: "i", Name: "n", Version: "v", Commands: 20, Gateway: "wss://h", Files: "f"}},
-		&PullMarks{To: 1795392000},
+		&SetNode{Node: NodeRecord{
+			ID: "i", Name: "n", Version: "v", MaxCommandCode: 20, Gateway: "wss://h", FilesDigest: "f",
+		}},
+		&PullMarks{RewindToUnix: 1795392000},
 		&BeginEpoch{Epoch: 2, Reason: "r"},
 		&PutToken{
 			Token: model.Token{
@@ -93,11 +97,11 @@ func goldenCommands() []Command {
 			},
 		},
 		&RevokeToken{Hash: digest},
-		&SetLaunchKey{Key: "k"},
+		&SetLaunchKey{KeyID: "k"},
 		&RestorePart{ID: "r", Part: 1, Kind: 2, Data: []byte("part"), Epoch: 5},
-		&Restore{ID: "r", Parts: 2, Foreign: true},
+		&Restore{ID: "r", Parts: 2, AllowOtherCluster: true},
 		&ForgetNode{ID: "i"},
-		&LoseSegments{Round: 2, Feed: true, Segments: []LostSegment{{No: 3, Last: 4, Gen: 1}}},
+		&LoseSegments{Round: 2, InFeed: true, Segments: []LostSegment{{FirstNo: 3, LastNo: 4, Gen: 1}}},
 		&ExecuteBatch{Run: 9, Batch: 1},
 		&Rules1{},
 		&SetWindows{
@@ -105,7 +109,7 @@ func goldenCommands() []Command {
 				{
 					Scope:       model.ScopeMachine,
 					Name:        "web-*",
-					Pattern:     true,
+					IsPattern:   true,
 					Planned:     true,
 					FromMillis:  1,
 					UntilMillis: 2,
@@ -119,26 +123,31 @@ func goldenCommands() []Command {
 		},
 		&MoveReader{
 			Reader: model.FeedReader{
-				Name: "n", Next: 5, Millis: 1, Refused: 2, Refusal: "r", Dropped: 3, Problem: "p", Since: 4,
+				Name: "n", Next: 5, AdvancedMillis: 1, Refused: 2, Refusal: "r", Dropped: 3, StallReason: "p",
+				StalledMillis: 4,
 			},
 		},
-		&MarkKnown{Job: "j", Remark: "r", Off: true},
+		&MarkKnown{Job: "j", Remark: "r", Unmark: true},
 		&Rules2{},
 		&RetryRuns{Runs: []uint64{9, 10}},
 		&MarkLate{Runs: []uint64{9, 10}},
 		&SetAlerts{Alerts: []model.Alert{{Kind: model.AlertMaintenance, Name: "group db", Text: "t"}}},
 		&Rules3{},
-		&RunCommand{Definition: []byte("{}"), Request: model.StartRequest{Job: "exec", Key: "k", Note: "n"}},
+		&RunCommand{Definition: []byte("{}"), Request: model.StartRequest{Job: "exec", IdempotencyKey: "k", Note: "n"}},
 		&Rules4{},
-		&PackOutput{Parts: []OutputPackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
+		&PackOutput{Parts: []OutputPackPart{{
+			Run: 9, Key: 1, UnpackedBytes: 70, Part: 2, Last: true, Data: []byte("p"),
+		}}},
 		&Rules5{},
 		&StartPlanned{IDs: []string{"j_1", "j_2"}},
 		&CancelPlannedStart{ID: "j_1"},
 		&CatchUp{Job: "j", Machines: []string{"m", "n"}},
 		&Rules6{},
 		&ReportProblems{
-			Jobs:   []JobReport{{Job: "j", Pace: ReportPace{Millis: 1, Open: 2, Messages: 3, PauseMillis: 4}}},
-			Remind: []string{"ops"},
+			Jobs: []JobReport{{
+				Job: "j", Pace: ReportPace{LastMessageMillis: 1, OpenProblems: 2, Messages: 3, PauseMillis: 4},
+			}},
+			RemindChannels: []string{"ops"},
 		},
 		&Checkpoint{},
 		&SetUnreachedGateways{Machine: "m1", URLs: []string{"wss://b:8889", "wss://c:8889"}},

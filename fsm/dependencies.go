@@ -157,6 +157,6 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 func (s *state) inheritTriggeringRun(r, original *run) {
 	// Clusters that haven't activated Rules5 copy nothing.
 	if s.rulesActive(inheritsTrigger) && original != nil && original.Job == r.Job {
-		r.After = original.TriggeringRunID()
+		r.OriginalTrigger = original.TriggeringRunID()
 	}
 }

@@ -83,9 +83,9 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 	h := newHarness(t)
 	h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 	num := h.apply(&StartRun{
-		Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
+		Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Machines: []string{"a"}},
 	}).(RunStarted).Run
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: []string{"a"}}))
 	h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 	if got := h.parentRunIDs("b"); got != nil || h.run(num).State != model.RunOK {
 		t.Errorf("b started after %v, want no start after an ok manual run on one machine", got)

@@ -13,7 +13,7 @@ func (h *harness) executeRun(tick int64, machines ...string) (*model.Run, *model
 	h.t.Helper()
 	h.now = max(h.now, tick*1000)
 	num := h.claim("j", tick).Run
-	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines}))
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: machines}))
 	launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch
 	return h.run(num), launch
 }
@@ -47,7 +47,7 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	forged := newGrantRequest(launch, 0, 1)
 	for _, nonce := range []model.Nonce{{1}, model.WrapperlessNonce(launch.ID)} {
 		forged.Nonce = nonce
-		if h.apply(&StartTarget{Ask: forged}).(GrantResult).Granted {
+		if h.apply(&StartTarget{Request: forged}).(GrantResult).Granted {
 			t.Errorf("StartTarget with forged nonce %x was granted", nonce)
 		}
 	}
@@ -56,11 +56,11 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 		t.Errorf("response = %+v, want Done", resp)
 	}
 
-	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
+	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.NextSeq != 3 {
 		t.Errorf("second result: response = %+v, want Done and Next = 3", resp)
 	}
-	if got := h.target(targetRef(launch, 0)); got.State != model.Failed || got.Code != 3 || got.Stored != 2 ||
-		got.Presumed {
+	if got := h.target(targetRef(launch, 0)); got.State != model.Failed || got.Code != 3 || got.StoredBytes != 2 ||
+		got.Assumed {
 		t.Errorf("target = %+v, want a confirmed failure with code 3 and 2 bytes stored", got)
 	}
 }
@@ -124,7 +124,7 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 
 				want := test.accepted && (!useWrapper || test.to == model.Lost)
 				got := h.target(targetRef(launch, 0))
-				if (got.State == test.to && got.Presumed) != want || (!want && got.State != from) {
+				if (got.State == test.to && got.Assumed) != want || (!want && got.State != from) {
 					t.Errorf("target = %+v, want an assumed result if allowed, else no change", got)
 				}
 
@@ -132,7 +132,8 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 					return
 				}
 				h.reportExecution(launch, 0, resultUpdate(1, 0))
-				if got := h.target(targetRef(launch, 0)); got.State != model.OK || got.Presumed || !got.Replaced {
+				if got := h.target(targetRef(launch, 0)); got.State != model.OK || got.Assumed ||
+					!got.AssumptionReplaced {
 					t.Errorf("after a result: target = %+v, want the assumed result replaced by ok", got)
 				}
 			})
@@ -145,7 +146,7 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 1) * 1000
 	num := h.claim("j", t0+1).Run
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: []string{"a", "b"}}))
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a"}})
 	if launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch; launch == nil ||
 		len(launch.Machines) != 1 || launch.Machines[0] != "b" {
@@ -155,7 +156,7 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	h.reportExecution(&model.Launch{ID: batch.Launch, Run: num, Targets: batch.Targets}, 0, resultUpdate(1, 0))
 	h.now += 1000
 	num = h.claim("j", t0+2).Run
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"b"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: []string{"b"}}))
 	h.apply(&Kill{Run: num})
 	if launch, ok := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched); ok && launch.Launch != nil {
 		t.Errorf("a killed run was launched: %+v", launch)

@@ -127,8 +127,8 @@ func newRunFinishedEvent(r *run, state model.RunState) model.Event {
 		State:   state.String(),
 		Text:    r.Text,
 		Code:    boolToInt(state != model.RunOK),
-		OK:      int(counts[model.OK]),
-		Counted: counts.Counted() - r.Ignored,
+		OKCount: int(counts[model.OK]),
+		Counted: counts.Counted() - r.IgnoredUnreachable,
 	}
 	if r.awaitsRetry() {
 		event.RetryMillis = r.Attempt.RetryMillis

@@ -79,7 +79,7 @@ func TestLateResultClearsEndReason(t *testing.T) {
 func TestQueuedRunEndsTooLate(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue = model.QueueWait
+		j.OverlapAction = model.QueueWait
 		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")

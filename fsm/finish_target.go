@@ -138,12 +138,12 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	// r.Backs counts the run's reconnected targets.
 	if reconnected {
 		t.Flags |= flagReconnected
-		r.Backs++
+		r.ReconnectedTargets++
 		a.s.reconnectedRuns.Set(r.Num, struct{}{})
 	} else { // the result has arrived, or the machine has fallen silent again
 		t.Flags &^= flagReconnected
-		r.Backs--
-		if r.Backs == 0 {
+		r.ReconnectedTargets--
+		if r.ReconnectedTargets == 0 {
 			a.s.reconnectedRuns.Delete(r.Num)
 		}
 	}

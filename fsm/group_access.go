@@ -39,7 +39,7 @@ func formatGroups(groups []string) string {
 // checkWindowAccess rejects a maintenance window or pause that could affect jobs outside the requester's permitted
 // groups. Wildcard patterns require access to all groups.
 func (a *applier) checkWindowAccess(w *model.Window) *Refusal {
-	if w.Pattern && len(a.env.Groups) > 0 {
+	if w.IsPattern && len(a.env.Groups) > 0 {
 		return a.newForbiddenRefusal("%q may match machines of other groups", w.Name)
 	}
 	return a.checkScopeAccess(w.Scope, w.Name)

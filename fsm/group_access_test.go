@@ -29,8 +29,8 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 		cmd          Command
 		wantRejected bool
 	}{
-		{"start", &StartRun{Request: model.StartRequest{Job: "own", Key: "1"}}, false},
-		{"start another's", &StartRun{Request: model.StartRequest{Job: "foreign", Key: "2"}}, true},
+		{"start", &StartRun{Request: model.StartRequest{Job: "own", IdempotencyKey: "1"}}, false},
+		{"start another's", &StartRun{Request: model.StartRequest{Job: "foreign", IdempotencyKey: "2"}}, true},
 		{"kill", &Kill{Run: ownRun.Num}, false},
 		{"kill another's", &Kill{Run: foreignRun.Num}, true},
 		{"kill a machine of another", &Kill{Run: foreignRun.Num, Machines: []string{"a"}}, true},
@@ -42,7 +42,7 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 		{"hold another group", window(model.ScopeGroup, "web", false), true},
 		{"release another group", &LiftWindow{Scope: model.ScopeGroup, Name: "web"}, true},
 		{"hold its jobs by a pattern", &SetWindows{
-			Windows: []model.Window{{Scope: model.ScopeJob, Name: "ow*", Pattern: true}},
+			Windows: []model.Window{{Scope: model.ScopeJob, Name: "ow*", IsPattern: true}},
 		}, true},
 		{"hold both", &SetWindows{
 			Windows: []model.Window{

@@ -103,8 +103,8 @@ func (h *harness) reportProblems(pace ReportPace) {
 		return
 	}
 	command := &ReportProblems{}
-	h.store.View().UnreportedJobs(h.now, func(u Unreported) bool {
-		if u.New || u.Ended || u.Requested || u.Pace.Unsteady() != pace.Unsteady() {
+	h.store.View().UnreportedJobs(h.now, func(u UnreportedChanges) bool {
+		if u.HasNewProblem || u.HasEndedProblem || u.Requested || u.Pace.Unsteady() != pace.Unsteady() {
 			command.Jobs = append(command.Jobs, JobReport{Job: u.Job, Pace: pace})
 		}
 		return true
@@ -164,7 +164,7 @@ func (h *harness) configure(settings model.Settings, jobs ...*model.Job) {
 func testJob(name string) *model.Job {
 	return &model.Job{Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob",
 		Schedule:    model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		OutputLimit: 1 << 20, UseWrapper: true, Start: model.StartClaim}
+		OutputLimit: 1 << 20, UseWrapper: true, StartMode: model.StartClaim}
 }
 
 // claim claims one tick of an active job, and returns the result.
@@ -188,7 +188,7 @@ func (h *harness) launchRun(name string, tick int64, machines ...string) (*model
 	if res.Outcome != model.ClaimRun {
 		h.t.Fatalf("claim %s@%d = %+v, want a run", name, tick, res)
 	}
-	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: res.Run, Attempt: "1", Last: true, Machines: machines}))
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: res.Run, ListID: "1", Last: true, Machines: machines}))
 	launch := h.applyAsLeader(&LaunchBatch{Run: res.Run}).(BatchLaunched).Launch
 	r, _ := h.store.View().Run(res.Run)
 	return r, launch
@@ -198,12 +198,12 @@ func (h *harness) launchRun(name string, tick int64, machines ...string) (*model
 // launch.Targets.
 func (h *harness) requestGrant(launch *model.Launch, target int, nonce byte) GrantResult {
 	h.t.Helper()
-	return h.apply(&StartTarget{Ask: newGrantRequest(launch, target, nonce)}).(GrantResult)
+	return h.apply(&StartTarget{Request: newGrantRequest(launch, target, nonce)}).(GrantResult)
 }
 
 func newGrantRequest(launch *model.Launch, target int, nonce byte) model.GrantRequest {
-	return model.GrantRequest{Ref: targetRef(launch, target), Nonce: model.Nonce{nonce}, Ask: 1,
-		Sight: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[target], BootID: "boot", Host: "host"}}
+	return model.GrantRequest{Ref: targetRef(launch, target), Nonce: model.Nonce{nonce}, RequestNum: 1,
+		Wrapper: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[target], BootID: "boot", Host: "host"}}
 }
 
 func targetRef(launch *model.Launch, target int) model.TargetRef {

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// HistoryFrom returns the time at which the gap-free part of the named job's history begins, in Unix milliseconds. An
-// empty name means all jobs. It returns 0 if there are no runs.
-func (v *View) HistoryFrom(name string) int64 {
+// HistoryStartMillis returns the time at which the gap-free part of the named job's history begins, in Unix
+// milliseconds. An empty name means all jobs. It returns 0 if there are no runs.
+func (v *View) HistoryStartMillis(name string) int64 {
 	s := v.s
 	search := historyStartSearch{s: s, nothingDeleted: !v.HasDeletedRuns()}
 
@@ -27,8 +27,8 @@ func (v *View) HistoryFrom(name string) int64 {
 	}
 	fromMillis := search.resultMillis
 	if fromMillis == 0 { // the job has no ordinary run, so use the history of all jobs
-		fromMillis = v.HistoryFrom("")
-		if len(j.Runs) >= s.limits.Runs { // the per-job limit may have deleted all runs but the special ones
+		fromMillis = v.HistoryStartMillis("")
+		if len(j.Runs) >= s.limits.RunsPerJob { // the per-job limit may have deleted all runs but the special ones
 			fromMillis = max(fromMillis, search.afterGapMillis)
 		}
 	}

@@ -28,7 +28,7 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	}
 
 	all := skip(40*24, 3600)
-	if len(all) != 35*24+1 || h.jobStatus("small").Trimmed {
+	if len(all) != 35*24+1 || h.jobStatus("small").HistoryTrimmed {
 		t.Errorf("kept %d series after 40 days, want 35*24+1 and the job not marked as trimmed", len(all))
 	}
 
@@ -46,7 +46,8 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	for range 6 {
 		all = skip(2000, 60)
 	}
-	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesPerJob || !h.jobStatus("small").Trimmed ||
+	if from := h.store.View().HistoryStartMillis("small"); len(all) != maxSkipSeriesPerJob ||
+		!h.jobStatus("small").HistoryTrimmed ||
 		from != all[0].First*1000 {
 		t.Errorf("kept %d series from %d, HistoryFrom = %d; want the limit, trimmed at that time",
 			len(all), all[0].First, from)
@@ -55,7 +56,7 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 
 func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
-	if from := h.store.View().HistoryFrom(""); from != 0 {
+	if from := h.store.View().HistoryStartMillis(""); from != 0 {
 		t.Errorf("HistoryFrom of an empty history = %d, want 0", from)
 	}
 
@@ -69,7 +70,7 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 		v := h.store.View()
 		want, _ := v.Run(num)
 		for _, job := range []string{"", "small", "large"} {
-			if got := v.HistoryFrom(job); got != want.ClaimedMillis {
+			if got := v.HistoryStartMillis(job); got != want.ClaimedMillis {
 				t.Errorf("HistoryFrom(%q) = %d, want %d", job, got, want.ClaimedMillis)
 			}
 		}
@@ -101,7 +102,7 @@ func TestHistoryFromOfJobWithOnlyLastSuccessAndFailure(t *testing.T) {
 	if _, kept := h.store.View().Run(newest - 1); kept {
 		t.Fatal("the older failure was not deleted")
 	}
-	if got, want := h.store.View().HistoryFrom("small"), h.run(newest).ClaimedMillis; got != want {
+	if got, want := h.store.View().HistoryStartMillis("small"), h.run(newest).ClaimedMillis; got != want {
 		t.Errorf("HistoryFrom = %d, want %d, the time of the run after the deleted one", got, want)
 	}
 }
@@ -119,7 +120,7 @@ func TestHistoryFromIsUnchangedByRestore(t *testing.T) {
 			}
 		}
 		for _, job := range []string{"", "small"} {
-			if got, want := h.store.View().HistoryFrom(job), h.run(1).ClaimedMillis; got != want {
+			if got, want := h.store.View().HistoryStartMillis(job), h.run(1).ClaimedMillis; got != want {
 				t.Errorf("restore after round %d: HistoryFrom(%q) = %d, want %d", restoreAfter, job, got, want)
 			}
 		}

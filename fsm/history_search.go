@@ -14,7 +14,7 @@ import (
 // FindRuns calls yield for each run that passes the filter, newest first. If the filter names a machine, yield also
 // receives the run's target for that machine.
 func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Target) bool) {
-	maxNum := filter.Before - 1 // if Before is 0, this wraps around to the highest number
+	maxNum := filter.BeforeNum - 1 // if BeforeNum is 0, this wraps around to the highest number
 	lastMillis := int64(maxMillis)
 	if filter.UntilMillis != 0 {
 		lastMillis = filter.UntilMillis - 1
@@ -24,7 +24,7 @@ func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Ta
 
 	// First, reject whole blocks by their summary.
 	wantsBlock := func(b *runBlock) bool {
-		allNumbersTooLow := b.first+v.s.runs.runsPerBlock <= filter.Lowest
+		allNumbersTooLow := b.first+v.s.runs.runsPerBlock <= filter.MinNum
 		if allNumbersTooLow || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
 			return false
 		}
@@ -47,7 +47,7 @@ func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Ta
 		if filter.Machine != "" && !row.mayContainMachine(machine, b.symbols) {
 			return false
 		}
-		if !filter.PassesJob(text(symbolJob), text(symbolGroup)) || !filter.PassesCause(text(symbolCause)) {
+		if !filter.MatchesJob(text(symbolJob), text(symbolGroup)) || !filter.MatchesCause(text(symbolCause)) {
 			return false
 		}
 		// Person also matches the user who killed a run. That name is only known after decoding.
@@ -57,7 +57,7 @@ func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Ta
 
 	// Finally, check the remaining runs against the whole filter.
 	visit := func(r *run) bool {
-		if !filter.Passes(&r.Run) {
+		if !filter.Matches(&r.Run) {
 			return true
 		}
 		if filter.Machine == "" {
@@ -76,14 +76,14 @@ func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Ta
 	}
 	// A job lists its own runs, so only those need a visit. This scan leaves out the third check.
 	if j, ok := v.s.jobs.Get(filter.Job); ok {
-		nums := runNumbersBetween(j.Runs, filter.Lowest, maxNum)
+		nums := runNumbersBetween(j.Runs, filter.MinNum, maxNum)
 		v.s.runs.scanListedRunsBackward(nums, wantsBlock, wantsRow, visit)
 	}
 }
 
 // requiredRowFlags returns the bits that a run must have in encodedRunRef.flags to pass the filter.
 func requiredRowFlags(filter *model.RunFilter) (flags uint8) {
-	if filter.NotAllOK {
+	if filter.HasUnsuccessful {
 		flags |= rowNotAllOK
 	}
 	if filter.Killed {
@@ -124,9 +124,9 @@ func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols 
 	return false
 }
 
-// FindOutcomes searches one run for machines in certain states. It calls yield with the name of each machine whose
-// state passes the wantsState filter. It is fast if only a few machines match.
-func (v *View) FindOutcomes(num uint64, wantsState func(model.TargetState) bool, yield func(machine string)) {
+// FindMachinesByState searches one run for machines in certain states. It calls yield with the name of each machine
+// whose state passes the wantsState filter. It is fast if only a few machines match.
+func (v *View) FindMachinesByState(num uint64, wantsState func(model.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
@@ -155,9 +155,9 @@ func (v *View) FindOutcomes(num uint64, wantsState func(model.TargetState) bool,
 	}
 }
 
-// Outcomes calls yield with the index, machine and state of each target of a run. It is cheaper than TargetsOf, because
-// it does not decode the targets' other fields.
-func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state model.TargetState) bool) {
+// TargetStates calls yield with the index, machine and state of each target of a run. It is cheaper than TargetsOf,
+// because it does not decode the targets' other fields.
+func (v *View) TargetStates(num uint64, yield func(target uint32, machine string, state model.TargetState) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return

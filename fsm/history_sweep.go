@@ -28,7 +28,7 @@ const (
 // A run can finish before its command does: a machine may be declared lost, and later reconnect with the command still
 // running. r.Backs counts those machines. A lost machine that holds resource slots counts as running too.
 func (r *run) isFullyFinished() bool {
-	return r.State.Final() && r.Backs == 0 && len(r.LostHolders) == 0
+	return r.State.Final() && r.ReconnectedTargets == 0 && len(r.LostHolders) == 0
 }
 
 // packSomeFinishedRuns packs a limited number of finished runs into blocks, to save memory. It is called after each

@@ -33,8 +33,8 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		{Machine: "m1"},
 		{Job: "b", Machine: "m2"},
 		{Machine: "nobody"},
-		{NotAllOK: true},
-		{Job: "a", NotAllOK: true},
+		{HasUnsuccessful: true},
+		{Job: "a", HasUnsuccessful: true},
 		{Causes: []string{model.CauseManual, model.CauseRetry}},
 		{Jobs: func(name string) bool { return name > "a" }},
 		{OutputDropped: true},
@@ -42,14 +42,14 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		{State: func(s model.RunState) bool { return s == model.RunFailed }},
 	}
 	for _, r := range all {
-		filters = append(filters, model.RunFilter{Before: r.Num},
-			model.RunFilter{Job: r.Job, Before: r.Num + 1},
+		filters = append(filters, model.RunFilter{BeforeNum: r.Num},
+			model.RunFilter{Job: r.Job, BeforeNum: r.Num + 1},
 			model.RunFilter{SinceMillis: r.ClaimedMillis}, model.RunFilter{UntilMillis: r.ClaimedMillis},
-			model.RunFilter{Job: r.Job, Lowest: r.Num},
+			model.RunFilter{Job: r.Job, MinNum: r.Num},
 			model.RunFilter{ActiveSinceMillis: r.EndedMillis},
 			model.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
 		var notOK, want []string
-		got.FindOutcomes(r.Num, func(s model.TargetState) bool { return s != model.OK },
+		got.FindMachinesByState(r.Num, func(s model.TargetState) bool { return s != model.OK },
 			func(machine string) { notOK = append(notOK, machine) })
 		for i := range r.numTargets() {
 			if target := r.exportTarget(i); target.State != model.OK {
@@ -64,7 +64,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 			t.Fatalf("run %d is %+v, want %+v", r.Num, found, r.Run)
 		}
 		n := uint32(0)
-		got.Outcomes(r.Num, func(i uint32, machine string, state model.TargetState) bool {
+		got.TargetStates(r.Num, func(i uint32, machine string, state model.TargetState) bool {
 			target, _ := got.FindTarget(r.Num, machine)
 			if i != n || !reflect.DeepEqual(target, r.exportTarget(i)) || state != target.State {
 				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.exportTarget(n))
@@ -86,7 +86,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 			return true
 		})
 		for _, r := range all {
-			if _, has := r.findMachine(f.Machine); f.Passes(&r.Run) && (has || f.Machine == "") {
+			if _, has := r.findMachine(f.Machine); f.Matches(&r.Run) && (has || f.Machine == "") {
 				want = append(want, r.Num)
 			}
 		}
@@ -235,13 +235,13 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 	}
 
 	before, ref := h.store.View(), model.TargetRef{Run: first.Num}
-	if got := before.TargetsOfLaunchOnMachine(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed ||
-		!got[0].Won {
+	if got := before.TargetsOfLaunchOnMachine(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Assumed ||
+		!got[0].HasGrantHolder {
 		t.Fatalf("LaunchedOn = %+v, want one granted target with an assumed result", got)
 	}
 
 	h.report(ref, 1, resultUpdate(1, 0))
-	if got := h.target(ref); got.State != model.OK || !got.Replaced {
+	if got := h.target(ref); got.State != model.OK || !got.AssumptionReplaced {
 		t.Errorf("after the late result: target = %+v, want it replaced by ok", got)
 	}
 	if got, _ := before.Target(ref); got.State != model.Lost {
@@ -344,13 +344,13 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
 	h := newHarnessWithRules(t, noRules)
 	settings := model.DefaultSettings()
-	settings.Written = []byte(`{"history_runs": 1000}`)
+	settings.AsWritten = []byte(`{"history_runs": 1000}`)
 	h.configure(settings, testJob("j"))
 	if got := h.store.View().HistoryLimits(); got.Targets != 1_000_000 || got.AgeMillis != 30*24*hourMillis {
 		t.Errorf("before Rules4: limits = %+v, want 1,000,000 targets and 30 days", got)
 	}
 	h.apply(&Rules4{})
-	want := HistoryLimits{AgeMillis: 35 * 24 * hourMillis, Runs: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
+	want := HistoryLimits{AgeMillis: 35 * 24 * hourMillis, RunsPerJob: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
 	restarted := New(Options{FS: crashfs.New(1), Dir: "/d"})
 	if err := restarted.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
@@ -398,7 +398,7 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history.tmp")
 	file := must(os.Create(path)) // stays usable after spill.Open unlinks it
 	defer file.Close()
-	store := New(Options{FS: crashfs.New(1), Dir: "/d", Shelf: must(spill.Open(path))})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", SpillFile: must(spill.Open(path))})
 	defer store.Close()
 	snap := snapshotBytes(t, newHarnessWithHistory(t, 1).store)
 

@@ -79,11 +79,11 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 		name   string
 		update model.Update
 	}{
-		{"covers all numbers", model.Update{Kind: model.UpdateSkip, Seq: 1, Covers: math.MaxUint64}},
-		{"skips all bytes", model.Update{Kind: model.UpdateSkip, Seq: 1, Skipped: math.MaxUint64}},
+		{"covers all numbers", model.Update{Kind: model.UpdateSkip, Seq: 1, SeqSpan: math.MaxUint64}},
+		{"skips all bytes", model.Update{Kind: model.UpdateSkip, Seq: 1, SkippedBytes: math.MaxUint64}},
 		{"too large", model.Update{Kind: model.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)}},
-		{"covers too many", model.Update{Kind: model.UpdateSkip, Seq: 1, Covers: model.MaxSkipSpan + 1}},
-		{"skips too many", model.Update{Kind: model.UpdateSkip, Seq: 1, Skipped: model.MaxSkipped + 1}},
+		{"covers too many", model.Update{Kind: model.UpdateSkip, Seq: 1, SeqSpan: model.MaxSkipSpan + 1}},
+		{"skips too many", model.Update{Kind: model.UpdateSkip, Seq: 1, SkippedBytes: model.MaxSkipped + 1}},
 	}
 
 	for _, test := range tests {
@@ -93,19 +93,19 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 
 			_, launch := h.launchRun("j", t0+1, "m")
 			h.requestGrant(launch, 0, 1)
-			if resp := h.report(targetRef(launch, 0), 1, test.update); resp.Next != 1 || resp.Refused != "" {
+			if resp := h.report(targetRef(launch, 0), 1, test.update); resp.NextSeq != 1 || resp.Refused != "" {
 				t.Fatalf("response = %+v, want Next = 1 and no refusal", resp)
 			}
 
 			for _, valid := range []model.Update{
 				// Covers is ignored here, because it only applies to UpdateSkip.
-				{Kind: model.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
-				{Kind: model.UpdateSkip, Seq: 2, Covers: model.MaxSkipSpan, Skipped: model.MaxSkipped},
+				{Kind: model.UpdateOutput, Seq: 1, SeqSpan: 5, Data: []byte("x")},
+				{Kind: model.UpdateSkip, Seq: 2, SeqSpan: model.MaxSkipSpan, SkippedBytes: model.MaxSkipped},
 			} {
 				h.report(targetRef(launch, 0), 1, valid)
 			}
 			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+model.MaxSkipSpan ||
-				got.LeftOut != model.MaxSkipped || got.Stored != 1 {
+				got.LeftOutBytes != model.MaxSkipped || got.StoredBytes != 1 {
 				t.Fatalf("target = %+v, want the skip capped at MaxSkipSpan and MaxSkipped, 1 byte stored", got)
 			}
 
@@ -141,7 +141,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			var changed int
-			store := New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(Change) { changed++ }})
+			store := New(Options{FS: crashfs.New(1), Dir: "/d", OnChange: func(Change) { changed++ }})
 			got, _ := store.Apply(&raft.Log{Index: 1, Data: test.data}).(error)
 			if !errors.Is(got, test.want) || !errors.Is(got, ErrHalted) || !errors.Is(store.Err(), ErrHalted) {
 				t.Fatalf("Apply = %v, want the entry's error and a halted store", got)

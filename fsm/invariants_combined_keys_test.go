@@ -50,19 +50,20 @@ func checkLaunchedTarget(t testingT, s *state, r *run, machine string, env Envel
 		for _, other := range s.runs.all() {
 			for i := range other.numTargets() {
 				o := other.targetAt(i)
-				shares := slices.Contains(s.resourcesOf(other), name) && (!limit.Each || o.machine.Value() == machine)
+				shares := slices.Contains(s.resourcesOf(other), name) &&
+					(!limit.PerMachine || o.machine.Value() == machine)
 				holders += boolToInt(shares && (o.holdsResourceSlots() || slices.Contains(other.LostHolders, i)))
 			}
 		}
-		if limited && holders > limit.Most {
-			t.Fatalf("%s on %s is holder %d of %s, which allows %d", r.ID, machine, holders, name, limit.Most)
+		if limited && holders > limit.Slots {
+			t.Fatalf("%s on %s is holder %d of %s, which allows %d", r.ID, machine, holders, name, limit.Slots)
 		}
 	}
 	if r.Splay == nil {
 		return
 	}
 	// The simulation's clock can go backward, so only the recorded progress shows whether the delay was over.
-	if i, _ := r.findMachine(machine); i >= r.Splay.Due {
+	if i, _ := r.findMachine(machine); i >= r.Splay.NextTarget {
 		t.Fatalf("%s was launched on %s at %d during its splay delay: %+v", r.ID, machine, env.Millis, r.Splay)
 	}
 }

@@ -64,7 +64,8 @@ func checkProblemsOfJob(t testingT, s *state, j *job) {
 	}
 
 	u := s.findUnreported(j, maxMillis)
-	if _, isIndexed := s.unreportedJobs.Get(j.Name); !isIndexed && (u.New || u.Ended || u.Requested) {
+	if _, isIndexed := s.unreportedJobs.Get(j.Name); !isIndexed &&
+		(u.HasNewProblem || u.HasEndedProblem || u.Requested) {
 		t.Fatalf("%s needs a report (%+v), but is not in the index", j.Name, u)
 	}
 }

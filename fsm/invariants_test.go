@@ -84,9 +84,9 @@ func checkConsistent(t testingT, s *state) {
 				t.Fatalf("target %d of run %d holds slots as a lost machine: %+v", i, r.Num, tgt)
 			}
 		}
-		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
+		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.ReconnectedTargets > 0) {
 			t.Fatalf("run %d with %d reconnected machines: in reconnectedRuns = %t, want the opposite",
-				r.Num, r.Backs, indexed)
+				r.Num, r.ReconnectedTargets, indexed)
 		}
 		_, inRetries := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num})
 		failed := r.State == model.RunFailed || r.State == model.RunLaunchFailed
@@ -247,18 +247,19 @@ func checkRun(t testingT, r *run, job *model.Job) {
 			t.Fatalf("machine %q of run %d is found at %d, want %d", machine, r.Num, at, i)
 		}
 	}
-	if counts != r.Counts || assumed != r.assumedCount || reconnected != r.Backs || stored != r.storedBytes {
+	if counts != r.Counts || assumed != r.assumedCount || reconnected != r.ReconnectedTargets ||
+		stored != r.storedBytes {
 		t.Fatalf("run %d: counts %v want %v, assumed %d want %d, backs %d want %d, stored %d want %d",
-			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, reconnected, r.storedBytes, stored)
+			r.Num, r.Counts, counts, r.assumedCount, assumed, r.ReconnectedTargets, reconnected, r.storedBytes, stored)
 	}
 	if (r.State == model.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
 	outcome := r.computeOutcome(job)
 	decidedByTargets := r.State.Final() && r.State != model.RunLaunchFailed && r.numTargets() > 0
-	if decidedByTargets && (r.State != outcome.state || r.Ignored != outcome.ignored) {
+	if decidedByTargets && (r.State != outcome.state || r.IgnoredUnreachable != outcome.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, want %+v as computed from its targets",
-			r.Num, r.State, r.Ignored, outcome)
+			r.Num, r.State, r.IgnoredUnreachable, outcome)
 	}
 	for i := range r.launchCursor {
 		if r.targetAt(i).State == model.Waiting {
@@ -311,7 +312,7 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 			t.Fatalf("job %s: active %d want %d, runs %v want %v",
 				j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
 		}
-		if _, indexed := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !indexed {
+		if _, indexed := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.RunsPerJob && !indexed {
 			t.Fatalf("job %s has %d runs but is not in overfullJobs", j.Name, len(j.Runs))
 		}
 		if _, indexed := s.removedJobs.Get(j.Name); indexed != (!j.Active && len(j.Runs) == 0) {

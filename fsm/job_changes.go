@@ -18,7 +18,7 @@ const (
 // recordJobChange records in j and in the revision's summary that c has changed the job. edited is the job's new
 // definition if the kind is "changed", and otherwise nil. Call it before j gets that definition.
 func (a *applier) recordJobChange(
-	c *ApplyConfig, summary *model.PastRevision, j *job, kind string, edited *jobDefinition,
+	c *ApplyConfig, summary *model.RevisionSummary, j *job, kind string, edited *jobDefinition,
 ) {
 	if !a.s.recordsJobChanges() {
 		return
@@ -32,7 +32,7 @@ func (a *applier) recordJobChange(
 	}
 	if edited != nil {
 		old := a.s.definitionByDigest(j.Digest)
-		keys := jsonkeys.OfJob(old.job.Written, edited.job.Written, old.encoded, edited.encoded)
+		keys := jsonkeys.DifferingInJob(old.job.AsWritten, edited.job.AsWritten, old.encoded, edited.encoded)
 		keys = slices.DeleteFunc(keys, func(key string) bool { return len(key) > maxChangedKeyBytes })
 		change.Keys = append(change.Keys, keys[:min(len(keys), maxKeysPerChange)]...)
 	}

@@ -21,7 +21,7 @@ func TestRevisionNamesChangedJobsAndKeys(t *testing.T) {
 	job := func(name, command string) *model.Job {
 		j := notifyingJob(name, 0)
 		j.Command = command
-		j.Written = fmt.Appendf(nil, `{"targets":"*","command":%q}`, command)
+		j.AsWritten = fmt.Appendf(nil, `{"targets":"*","command":%q}`, command)
 		return j
 	}
 	h.configure(model.DefaultSettings(), job("edited", "a"), job("kept", "a"), job("removed", "a"))

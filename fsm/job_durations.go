@@ -31,7 +31,7 @@ type datedDuration struct {
 // durationStartMillis returns the time from which r's duration counts. Waiting for the job's previous run is not part
 // of it, or else one hang would make the next run look long too.
 func (s *state) durationStartMillis(r *run) int64 {
-	if s.definitionOfRun(r).Queue != "" {
+	if s.definitionOfRun(r).OverlapAction != "" {
 		return max(r.ClaimedMillis, r.StartedMillis)
 	}
 	return r.ClaimedMillis

@@ -89,8 +89,8 @@ func TestCanceledWaitingRunLeavesEarlierFailureToBeRepaired(t *testing.T) {
 func TestCanceledCatchUpKeepsItsMachinesAwaited(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{model.AllJobsResource: {Most: 1}}
-	h.job.StopAfter.Machines = 1
+	settings.Resources = map[string]model.Resource{model.AllJobsResource: {Slots: 1}}
+	h.job.StopAfterFailures.Machines = 1
 	h.configure(settings, h.job)
 	h.runScheduled(0, "a")
 	run := h.resolveTo(h.catchUp("a").Num, "a")

@@ -68,7 +68,7 @@ func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMilli
 		}
 
 		// If a run on only some machines has started the dependent jobs (Followed), then the job recovered with it.
-		recovered := r.Followed && !s.isFullRunOfJob(r)
+		recovered := r.SuccessPropagated && !s.isFullRunOfJob(r)
 		if successMillis == 0 && (recovered || s.succeededAsFullRun(r)) {
 			successMillis = r.EndedMillis
 		}

@@ -43,7 +43,7 @@ func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
 func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = model.OverlapMachine
+	j.OverlapScope = model.OverlapMachine
 	h.configure(model.DefaultSettings(), j)
 	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
 	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
@@ -81,7 +81,7 @@ func TestJobStatsIgnoreKilledAndEmptyRuns(t *testing.T) {
 	h.assertJobStats("a run that reached no machine", success, 10)
 	h.finishAfter(60, h.launchManually("j", nil, "m1", "m3"), 0, asLost)
 	h.assertJobStats("a run that lost a machine", success, 10)
-	empty := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "empty"}}).(RunStarted)
+	empty := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "empty"}}).(RunStarted)
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: empty.Run, State: model.RunNoTargets}))
 	h.assertJobStats("a run without machines", success, 10)
 }
@@ -104,7 +104,7 @@ func TestJobStatsWithLateResults(t *testing.T) {
 func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = model.OverlapMachine
+	j.OverlapScope = model.OverlapMachine
 	h.configure(model.DefaultSettings(), j)
 	h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 1)
 	hanging := h.launchManually("j", nil, "m1", "m2")

@@ -46,8 +46,8 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 
 	h.runToEnd("j", 1)
 	mustAccept(t, h.apply(markKnown))
-	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))
-	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))
+	mustAccept(t, h.apply(&MarkKnown{Job: "j", Unmark: true}))
+	mustAccept(t, h.apply(&MarkKnown{Job: "j", Unmark: true}))
 	eventCounts := map[model.EventType]int{}
 	for _, e := range h.events() {
 		eventCounts[e.Type]++

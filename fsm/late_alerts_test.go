@@ -30,7 +30,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 		mustAccept(t, h.applyAsLeader(&MarkLate{Runs: lateRuns()}))
 	}
 	h.assertAlerts("alert-raised late j ops")
-	if e := h.store.View().Told()[0]; int64(e.Code) != r.Tick || len(lateRuns()) != 0 {
+	if e := h.store.View().RecentAlertEvents()[0]; int64(e.Code) != r.Tick || len(lateRuns()) != 0 {
 		t.Errorf("alert = %+v, late runs = %v; want the run's tick and no late runs left", e, lateRuns())
 	}
 
@@ -61,7 +61,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	run(59_999, false)
 	h.assertAlerts()
 	run(61_900, false)
-	if e := h.store.View().Told()[0]; e.Text != "finished 2s late" {
+	if e := h.store.View().RecentAlertEvents()[0]; e.Text != "finished 2s late" {
 		t.Errorf("alert = %+v, want text \"finished 2s late\"", e)
 	}
 
@@ -77,12 +77,12 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	run(70_000, true) // an alert about a run in progress ends with that run
 	want = append(want, "alert-raised late j ops", "alert-ended late j ops")
 	h.assertAlerts(want...)
-	if e := h.store.View().Told()[len(want)-1]; e.Text != "finished 11s late" {
+	if e := h.store.View().RecentAlertEvents()[len(want)-1]; e.Text != "finished 11s late" {
 		t.Errorf("alert = %+v, want text \"finished 11s late\"", e)
 	}
 
 	run(7200_000, false)
-	if e := h.store.View().Told()[len(want)]; e.Text != "finished 1h59m late" {
+	if e := h.store.View().RecentAlertEvents()[len(want)]; e.Text != "finished 1h59m late" {
 		t.Errorf("alert = %+v, want text \"finished 1h59m late\"", e)
 	}
 }

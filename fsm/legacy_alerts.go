@@ -19,7 +19,7 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 		return
 	}
 	// Only the run that is shown as the job's status affects the alert, and only if no retry follows it.
-	hasRetry := r.TriedAgain()
+	hasRetry := r.HasRetry()
 	if j.StatusRun != r.Num || hasRetry {
 		return
 	}
@@ -52,8 +52,8 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	// The alert says how many machines succeeded (OK), out of how many (Counted). It leaves out the skipped machines,
 	// and the unreachable ones that the job tolerates (Ignored).
 	allAttempts := r.CumulativeCounts()
-	event.OK = int(allAttempts[model.OK])
-	event.Counted = allAttempts.Counted() - r.Ignored
+	event.OKCount = int(allAttempts[model.OK])
+	event.Counted = allAttempts.Counted() - r.IgnoredUnreachable
 	event.Code = j.FailureStreak // in this kind of alert, Code holds the number of consecutive failures
 	a.raiseAlertForFailureAt(j, model.AlertFailed, event, failedMillis)
 }
@@ -118,7 +118,7 @@ func (a *applier) raiseAlertForFailureAt(j *job, kind model.AlertKind, e model.E
 	e.Group = j.Group
 	e.State = string(kind)
 	e.Channels = def.Notify
-	e.Since = a.env.Millis
+	e.SinceMillis = a.env.Millis
 	a.emitAlertEvent(e)
 
 	j.Alert = &model.Alert{
@@ -160,7 +160,7 @@ func (a *applier) endAlert(j *job, e model.Event) {
 	e.Group = j.Group
 	e.State = string(alert.Kind)
 	e.Channels = alert.Channels
-	e.Since = alert.Millis
+	e.SinceMillis = alert.Millis
 	a.emitAlertEvent(e)
 
 	j.Alert = nil

@@ -16,7 +16,7 @@ func (s *state) rebuildStart(j *job, r *run) *start {
 	s.eachAttempt(r, func(attempt *run) bool {
 		st.Attempts = append(st.Attempts, attempt.Num)
 		st.HasFailed = st.HasFailed || attempt.OnFailureStarted
-		st.HasSucceeded = st.HasSucceeded || attempt.Followed
+		st.HasSucceeded = st.HasSucceeded || attempt.SuccessPropagated
 		if attempt.State.Final() {
 			s.addResultsOfAttempt(&st, attempt)
 		}
@@ -53,11 +53,11 @@ func (s *state) convertRunsToStarts(j *job) {
 	})
 	for _, num := range slices.Backward(j.recentRunNumbers()) {
 		r, _ := s.runs.Get(num)
-		if !j.Active || r.Followed {
+		if !j.Active || r.SuccessPropagated {
 			break
 		}
 		if r.State.Final() && s.isFullRunOfJob(r) { // it supersedes the older ones, even while it is being retried
-			if !r.TriedAgain() && s.hasConfirmedFailure(j.Name, anyRun) {
+			if !r.HasRetry() && s.hasConfirmedFailure(j.Name, anyRun) {
 				lastAttempts = append(lastAttempts, num)
 			}
 			break
@@ -119,7 +119,7 @@ func (s *state) convertFailuresToProblems(j *job) {
 	targetIndexes := make(map[uint64]map[string]uint32) // by run and machine
 	for _, failure := range s.openFailuresOf(j.Name) {
 		r, hasRun := s.runs.Get(failure.ConfirmedRun)
-		isBeingRetried := hasRun && (r.TriedAgain() || !r.State.Final())
+		isBeingRetried := hasRun && (r.HasRetry() || !r.State.Final())
 		if failure.ConfirmedRun == 0 || (isBeingRetried && j.FailureStreak == 0) {
 			continue
 		}
@@ -195,7 +195,7 @@ func (s *state) attributeProblemToRun(p *problem, r *run) {
 	p.Run = r.Num
 	p.RunID = r.ID
 	p.Text = r.Text
-	p.Count = counts.Counted() - r.Ignored
+	p.Count = counts.Counted() - r.IgnoredUnreachable
 	p.Defaults = s.usesDefaultParameters(r)
 	p.OnlyOff = p.State == model.Unreachable
 }

@@ -31,7 +31,7 @@ type outcomeChange struct {
 func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	s := a.s
 	event := model.Event{Run: r.ID, Ref: model.TargetRef{Run: r.Num}, Text: r.Text}
-	isLastAttempt := !r.TriedAgain() // if a retry is scheduled or has started, the retry decides
+	isLastAttempt := !r.HasRetry() // if a retry is scheduled or has started, the retry decides
 	switch {
 	case change.recovered:
 		a.markJobHealthy(j, r, event)
@@ -50,7 +50,7 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	// A successful full run starts the dependent jobs even if other failures are open by now. After a late change, that
 	// holds only for the job's newest run.
 	isCurrent := change.justFinished || j.isNewestRun(r)
-	fullRunSucceeded := isCurrent && r.State == model.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
+	fullRunSucceeded := isCurrent && r.State == model.RunOK && s.isFullRunOfJob(r) && !r.HasRetry()
 	// A retry's success is not enough if a catch-up run failed, because the retry left out those machines.
 	if change.recovered || (fullRunSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
@@ -64,7 +64,7 @@ func (s *state) isSupersededByNewerSuccess(j *job, r *run) bool {
 	if !found {
 		return false
 	}
-	startedDependents := lastOK.Followed
+	startedDependents := lastOK.SuccessPropagated
 	// Clusters that haven't activated Rules5 don't check this.
 	return lastOK.Num > r.Num && startedDependents && s.rulesActive(CodeRules5)
 }
@@ -124,7 +124,7 @@ func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChan
 // succeeded at least in part, and no machine still counts as failing.
 func (a *applier) hasRecovered(j *job, r *run) bool {
 	// A run that a restore of the cluster (a change of epoch) ends proves nothing. If r has a retry, the retry decides.
-	if a.changingEpoch || r.TriedAgain() {
+	if a.changingEpoch || r.HasRetry() {
 		return false
 	}
 
@@ -151,7 +151,7 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 
 	for _, num := range slices.Backward(j.recentRunNumbers()) {
 		r, _ := s.runs.Get(num)
-		if r.Followed {
+		if r.SuccessPropagated {
 			return false // r has started the dependent jobs, so the job has recovered
 		}
 		if s.isFullRunOfJob(r) {
@@ -214,8 +214,8 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 	// that only fixed the job's remaining failures.
 	if !a.s.rulesActive(CodeRules3) {
 		// A run covers the whole job if it is not limited to certain machines, or if it retries such a run.
-		wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-		succeeded := r.State == model.RunOK && wholeJob && !r.TriedAgain()
+		wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.OriginalCoveredAll)
+		succeeded := r.State == model.RunOK && wholeJob && !r.HasRetry()
 		if !succeeded || len(dependents) == 0 {
 			return
 		}
@@ -223,10 +223,10 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 
 	// r.Followed records that r has already triggered its dependent jobs. Runs that are ended by a restore or recovery
 	// (a change of epoch) trigger nothing.
-	if r.Followed || a.changingEpoch {
+	if r.SuccessPropagated || a.changingEpoch {
 		return
 	}
-	r.Followed = true
+	r.SuccessPropagated = true
 	a.startJobsAfterSuccess(r)
 }
 

@@ -208,7 +208,7 @@ func (s *state) confirmFailuresOfRun(r *run) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		// r.Ignored counts the unreachable machines that the job tolerates.
-		tolerated := t.State == model.Unreachable && r.Ignored > 0
+		tolerated := t.State == model.Unreachable && r.IgnoredUnreachable > 0
 		if !t.isFailure() || tolerated {
 			continue
 		}
@@ -269,7 +269,7 @@ func (s *state) newestFailedRun(job string) (newest uint64) {
 		lastChecked = num
 
 		r, ok := s.runs.Get(num)
-		if ok && r.State.Final() && !r.TriedAgain() {
+		if ok && r.State.Final() && !r.HasRetry() {
 			newest = num
 		}
 		return true
@@ -320,7 +320,7 @@ func (s *state) clearReplacedMachineFailures(r *run) {
 		t := r.targetAt(i)
 		tookPart[t.machineName()] = !t.State.IsSkipped()
 	}
-	for _, machine := range r.Attempt.Instead {
+	for _, machine := range r.Attempt.ReplacedMachines {
 		if !tookPart[machine] {
 			s.clearMachineFailure(r.Job, machine, r.Num)
 		}

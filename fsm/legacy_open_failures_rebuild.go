@@ -60,7 +60,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	// Find the job's latest success or final failure, and start at its first attempt.
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
-		if !ok || !r.State.Final() || r.TriedAgain() {
+		if !ok || !r.State.Final() || r.HasRetry() {
 			continue
 		}
 		if r.State != model.RunOK && !countsAsJobFailure(r) {

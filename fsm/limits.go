@@ -26,10 +26,10 @@ const (
 
 // HistoryLimits specifies how much history is kept.
 type HistoryLimits struct {
-	AgeMillis int64 // maximum age of a run (the history_age setting)
-	Runs      int   // maximum number of runs per job (the history_runs setting)
-	Targets   int   // maximum number of targets across all runs (the history_targets setting)
-	AllRuns   int   // maximum number of runs across all jobs
+	AgeMillis  int64 // maximum age of a run (the history_age setting)
+	RunsPerJob int   `json:"Runs"` // maximum number of runs per job (the history_runs setting)
+	Targets    int   // maximum number of targets across all runs (the history_targets setting)
+	AllRuns    int   // maximum number of runs across all jobs
 }
 
 // HistoryLimits returns the limits that currently apply.
@@ -43,10 +43,10 @@ func (s *state) updateHistoryLimits() {
 
 	// s.limits is the exported form of s.activeLimits, with AllRuns added.
 	s.limits = HistoryLimits{
-		AgeMillis: s.activeLimits.AgeMillis,
-		Runs:      s.activeLimits.Runs,
-		Targets:   s.activeLimits.Targets,
-		AllRuns:   math.MaxInt,
+		AgeMillis:  s.activeLimits.AgeMillis,
+		RunsPerJob: s.activeLimits.Runs,
+		Targets:    s.activeLimits.Targets,
+		AllRuns:    math.MaxInt,
 	}
 
 	// Clusters that haven't activated Rules4 don't limit the total number of runs.
@@ -88,7 +88,7 @@ func (a *applier) checkWindowLimit(windows ...model.Window) *Refusal {
 		return nil
 	}
 	// Windows from the configuration files and windows that have ended don't count.
-	countsForLimit := func(w *model.Window) bool { return !w.File && w.IsOpen(a.env.Millis) }
+	countsForLimit := func(w *model.Window) bool { return !w.FromFiles && w.IsOpen(a.env.Millis) }
 
 	// A window that replaces an existing one adds nothing. A planned window replaces only one with the same start.
 	added := 0

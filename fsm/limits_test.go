@@ -53,7 +53,9 @@ func TestManualRunLimits(t *testing.T) {
 	n := 0
 	start := func(machines ...string) any {
 		n++
-		return h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
+		return h.apply(&StartRun{Request: model.StartRequest{
+			Job: "j", IdempotencyKey: fmt.Sprint(n), Machines: machines,
+		}})
 	}
 
 	names := strings.Split(strings.Repeat("m,", 99)+"m", ",")

@@ -22,7 +22,7 @@ func TestEveryRestoreAndRecoveryBeginsItsOwnBranch(t *testing.T) {
 			part.ID = "r"
 			h.apply(&part)
 		}
-		h.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true})
+		h.apply(&Restore{ID: "r", Parts: len(parts), AllowOtherCluster: true})
 		return h
 	}
 
@@ -61,7 +61,7 @@ func TestRestoreKeepsOwnVoters(t *testing.T) {
 
 	h.restore("r", backup)
 
-	if count, shrunkMillis := h.store.View().Voters(); count != 2 || shrunkMillis == 0 {
+	if count, shrunkMillis := h.store.View().VoterCount(); count != 2 || shrunkMillis == 0 {
 		t.Errorf("%d voters since %d, want 2 since the removal", count, shrunkMillis)
 	}
 }

@@ -47,7 +47,7 @@ func BenchmarkMonth(b *testing.B) {
 			f := must(os.Create(*monthBackup))
 			defer f.Close()
 			writer := bufio.NewWriter(f)
-			_, err := h.store.WriteBackup(writer, backup.Metadata{Output: true, Created: time.Now().UnixMilli()})
+			_, err := h.store.WriteBackup(writer, backup.Metadata{WithOutput: true, Created: time.Now().UnixMilli()})
 			if err != nil || writer.Flush() != nil {
 				b.Fatal(err)
 			}

@@ -48,7 +48,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	if s.rulesActive(keepsDependencySuccesses) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
 		j.SucceededDeps = nil
 	}
-	if len(j.Runs) > s.limits.Runs {
+	if len(j.Runs) > s.limits.RunsPerJob {
 		s.overfullJobs.Set(j.Name, struct{}{})
 	}
 

@@ -62,10 +62,10 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 		return
 	}
 	e := model.Event{
-		Channels: channels,
-		Ref:      model.TargetRef{Target: i},
-		Machine:  t.machineName(),
-		Again:    true, // the real result replaces the one that the leader had assumed
+		Channels:     channels,
+		Ref:          model.TargetRef{Target: i},
+		Machine:      t.machineName(),
+		IsLateResult: true, // the real result replaces the one that the leader had assumed
 	}
 	a.s.countInOutputEvent(&e, t)
 	a.emitOutputEvent(r, e)
@@ -83,7 +83,7 @@ func (s *state) hasOutputToSend(t *target) bool {
 
 func (s *state) countInOutputEvent(e *model.Event, t *target) {
 	if t.State == model.OK {
-		e.OK++
+		e.OKCount++
 	}
 	if s.rulesActive(sendsOutputOfFailures) {
 		e.Counted++

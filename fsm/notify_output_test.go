@@ -47,8 +47,8 @@ func (h *harness) assertOutputEvents(want ...string) {
 		if e.Type != model.EventOutput {
 			continue
 		}
-		text := fmt.Sprintf("%d.%d x%d %v", e.Ref.Run, e.Ref.Target, cmp.Or(e.Counted, e.OK), e.Channels)
-		if e.Again {
+		text := fmt.Sprintf("%d.%d x%d %v", e.Ref.Run, e.Ref.Target, cmp.Or(e.Counted, e.OKCount), e.Channels)
+		if e.IsLateResult {
 			text += " " + e.Machine
 		}
 		got = append(got, text)
@@ -153,7 +153,7 @@ func TestOutputReaderLastsFromFirstOutputUntilChannelIsRemoved(t *testing.T) {
 	_, launch := h.launchRun("j", h.now/1000+1, "a")
 	h.endTargetWithOutput(launch, 0, 0)
 	h.configure(settingsWithWebhooks("ops"))
-	if want := h.store.View().Told()[0].Seq; cursor() != want {
+	if want := h.store.View().RecentAlertEvents()[0].Seq; cursor() != want {
 		t.Errorf("cursor = %d, want it at the output event %d", cursor(), want)
 	}
 	h.configure(settingsWithWebhooks("chat"))
@@ -176,7 +176,7 @@ func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
 				h.store.state.Readers[i].Next = h.store.View().NextEventSeq()
 			}
 		}
-		recent := h.store.View().Told()
+		recent := h.store.View().RecentAlertEvents()
 		if len(recent) != 1+wantOutputs || recent[0].Type != model.EventAlertRaised {
 			t.Errorf("%d recent notifications, beginning with %+v; want the alert and %d about output",
 				len(recent), recent[0], wantOutputs)

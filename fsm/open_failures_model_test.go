@@ -93,7 +93,7 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		}
 		for i := range r.numTargets() {
 			tgt := r.targetAt(i)
-			if !tgt.isFailure() || (tgt.State == model.Unreachable && r.Ignored > 0) ||
+			if !tgt.isFailure() || (tgt.State == model.Unreachable && r.IgnoredUnreachable > 0) ||
 				m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
 				continue
 			}

@@ -15,7 +15,9 @@ import (
 func (h *harness) launchManually(job string, named []string, matched ...string) *model.Launch {
 	h.t.Helper()
 	h.now += 1000
-	res := h.apply(&StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint("k", h.index), Machines: named}})
+	res := h.apply(&StartRun{Request: model.StartRequest{
+		Job: job, IdempotencyKey: fmt.Sprint("k", h.index), Machines: named,
+	}})
 	started, ok := res.(RunStarted)
 	if !ok {
 		h.t.Fatalf("start on %v = %+v, want RunStarted", named, res)
@@ -23,7 +25,7 @@ func (h *harness) launchManually(job string, named []string, matched ...string) 
 	if named != nil {
 		matched = named
 	}
-	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: matched}))
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: started.Run, ListID: "1", Last: true, Machines: matched}))
 	return h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 }
 
@@ -50,9 +52,9 @@ func (s *state) machinesWithFailures(job string) []string {
 func (h *harness) assertFailing(job string, statusRun uint64, machines ...string) {
 	h.t.Helper()
 	got := h.store.state.machinesWithFailures(job)
-	if !slices.Equal(got, machines) || (statusRun != 0 && h.jobStatus(job).LastEnd.Num != statusRun) {
+	if !slices.Equal(got, machines) || (statusRun != 0 && h.jobStatus(job).StatusRun.Num != statusRun) {
 		h.t.Fatalf("%s fails on %v with status run %+v; want %v and run %d",
-			job, got, h.jobStatus(job).LastEnd, machines, statusRun)
+			job, got, h.jobStatus(job).StatusRun, machines, statusRun)
 	}
 }
 
@@ -63,7 +65,7 @@ func (h *harness) lastEventSuccess() (last string) {
 		case e.Type != model.EventRunFinished:
 		case e.Success != model.SuccessDecidedLater:
 			last = e.Success
-		case h.run(e.Ref.Run).Followed:
+		case h.run(e.Ref.Run).SuccessPropagated:
 			last = "yes"
 		default:
 			last = "no"
@@ -83,7 +85,7 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	first := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
-	if got := h.run(first.Run); !got.TriedAgain() || h.lastEventSuccess() != "no" || h.parentRunIDs("b") != nil {
+	if got := h.run(first.Run); !got.HasRetry() || h.lastEventSuccess() != "no" || h.parentRunIDs("b") != nil {
 		t.Fatalf("after a run on the healthy machine: attempt = %+v, success = %s; want a retry and no",
 			got.Attempt, h.lastEventSuccess())
 	}
@@ -137,7 +139,7 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
-	if a := h.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingToRetryText ||
+	if a := h.run(first.Run).Attempt; a.RetryMillis != 0 || a.DropReason != nothingToRetryText ||
 		h.lastEventSuccess() != "yes" {
 		t.Errorf("attempt = %+v, success = %s; want nothing to retry and yes", a, h.lastEventSuccess())
 	}
@@ -159,8 +161,8 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 		t.Fatal("a success was reported before the long run ended")
 	}
 	h.report(targetRef(long, 0), 1, resultUpdate(1, 0))
-	if r := h.run(long.Run); r.State != model.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" ||
-		h.jobStatus("j").LastEnd.State != model.RunOK {
+	if r := h.run(long.Run); r.State != model.RunFailed || r.HasRetry() || h.lastEventSuccess() != "yes" ||
+		h.jobStatus("j").StatusRun.State != model.RunOK {
 		t.Errorf("run = %+v, success = %s; want it failed without a retry, and the job ok", r, h.lastEventSuccess())
 	}
 	h.assertAlerts()
@@ -171,7 +173,7 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Overlap = model.OverlapMachine
+	j.OverlapScope = model.OverlapMachine
 	h.configure(model.DefaultSettings(), j)
 
 	first := h.launchManually("j", nil, "m1", "m2")
@@ -211,33 +213,33 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 		{"a machine that doesn't exist is no failure", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{
-				Request: model.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}},
+				Request: model.StartRequest{Job: "j", IdempotencyKey: "typo", Machines: []string{"mm"}},
 			}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: model.RunNoTargets})
 			num = h.apply(&StartRun{
-				Request: model.StartRequest{Job: "j", Key: "typos", Machines: []string{"mm", "m2"}},
+				Request: model.StartRequest{Job: "j", IdempotencyKey: "typos", Machines: []string{"mm", "m2"}},
 			}).(RunStarted).Run
-			mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"m2"}}))
+			mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: []string{"m2"}}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 		}, []string{"m3"}},
 		{"a kill settles nothing", nil, func(h *harness) {
 			launch := h.launchManually("j", nil, "m1", "m2", "m3")
 			h.apply(&Kill{Run: launch.Run})
 		}, []string{"m2", "m3"}},
-		{"a success that the job puts up with settles all", func(j *model.Job) { j.Success = 5000 },
+		{"a success that the job puts up with settles all", func(j *model.Job) { j.MinSuccess = 5000 },
 			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
 		{"named machines count only for themselves", func(j *model.Job) { j.NumberOfTargets = 3 },
 			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m3", "m4", "m5"}), 0, 0, 0) },
 			[]string{"m2"}},
 		{"a launch that failed is of the whole job", nil, func(h *harness) {
 			h.now += 1000
-			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
+			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "launch"}}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", []string{"m2", "m3"}), 0, 0)
 		}, []string{""}},
 		{"until it is known on which machines", nil, func(h *harness) {
 			h.now += 1000
-			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
+			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "launch"}}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 0, 1, 0)
 		}, []string{"m2"}},
@@ -294,7 +296,7 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	h.endTargets(newer, 1)
 	h.report(targetRef(first, 1), 2, resultUpdate(1, 0))
 	h.assertFailing("j", 0, "m2")
-	if !h.run(newer.Run).TriedAgain() {
+	if !h.run(newer.Run).HasRetry() {
 		t.Error("the late result canceled the retry of the newer failure")
 	}
 }
@@ -347,12 +349,12 @@ func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	h.applyAsLeader(&ClaimRuns{
 		Claims: []model.Claim{
 			{
-				Job:    "j",
-				Digest: h.jobStatus("j").Digest,
-				Tick:   h.now/1000 - 5,
-				Last:   h.now/1000 - 5,
-				Count:  1,
-				Skip:   model.SkipMissed,
+				Job:      "j",
+				Digest:   h.jobStatus("j").Digest,
+				Tick:     h.now/1000 - 5,
+				LastTick: h.now/1000 - 5,
+				Count:    1,
+				Skip:     model.SkipMissed,
 			},
 		},
 	})

@@ -19,7 +19,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 		newChunk func(seq uint64) model.Update
 	}{
 		{"what was left out", func(seq uint64) model.Update {
-			return model.Update{Kind: model.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
+			return model.Update{Kind: model.UpdateSkip, Seq: seq, SkippedBytes: 1, AtMillis: 1 << 63}
 		}},
 		{"a byte each", func(seq uint64) model.Update {
 			return outputUpdate(seq, "x")
@@ -41,10 +41,10 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			resp := h.report(ref, 1, updates...)
 			got := h.target(ref)
 			sample := test.newChunk(1)
-			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 ||
-				got.Stored+got.LeftOut != sent*size {
+			if size := sample.SkippedBytes + uint64(len(sample.Data)); resp.NextSeq != sent+1 ||
+				got.StoredBytes+got.LeftOutBytes != sent*size {
 				t.Errorf("%d chunks of %d bytes: next %d, %d stored, %d left out; want all accounted for",
-					sent, size, resp.Next, got.Stored, got.LeftOut)
+					sent, size, resp.NextSeq, got.StoredBytes, got.LeftOutBytes)
 			}
 
 			maxGrowth := int64(maxStoredChunks(job)*45 + MaxStoredOutput(job))
@@ -74,7 +74,7 @@ func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 	for seq := uint64(1); seq <= uint64(job.OutputLimit)*3/2; seq++ {
 		h.report(ref, 1, outputUpdate(seq, "x"))
 	}
-	if got := h.target(ref); got.LeftOut != 0 || got.Stored != uint64(job.OutputLimit)*3/2 {
+	if got := h.target(ref); got.LeftOutBytes != 0 || got.StoredBytes != uint64(job.OutputLimit)*3/2 {
 		t.Errorf("target = %+v, want all output stored and none left out", got)
 	}
 }
@@ -90,7 +90,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, test.rules)
-			h.report(ref, 1, outputUpdate(1, "x"), model.Update{Kind: model.UpdateSkip, Seq: 2, Skipped: 7})
+			h.report(ref, 1, outputUpdate(1, "x"), model.Update{Kind: model.UpdateSkip, Seq: 2, SkippedBytes: 7})
 			r := h.store.state.mutableRun(ref.Run)
 			key := outputKeyOf(ref)
 			want := 1 + uint64(outlog.FrameOverhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
@@ -127,7 +127,7 @@ func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	_, launch := h.launchRun("j", t0+1, "m")
 	settled := func(nonce byte) (GrantResult, bool) {
 		request := newGrantRequest(launch, 0, nonce)
-		return h.store.View().DecidedGrant(request.Ref, &request.Sight, request.Nonce)
+		return h.store.View().DecidedGrant(request.Ref, &request.Wrapper, request.Nonce)
 	}
 
 	if _, ok := settled(1); ok {
@@ -153,13 +153,13 @@ func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	}
 
 	other := newGrantRequest(launch, 0, 2)
-	other.Sight.BootID = "another"
-	if _, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); ok {
+	other.Wrapper.BootID = "another"
+	if _, ok := h.store.View().DecidedGrant(other.Ref, &other.Wrapper, other.Nonce); ok {
 		t.Error("DecidedGrant decided a request from a second host, which must be recorded")
 	}
 
-	other.Sight.Machine = "n"
-	if got, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); !ok ||
+	other.Wrapper.Machine = "n"
+	if got, ok := h.store.View().DecidedGrant(other.Ref, &other.Wrapper, other.Nonce); !ok ||
 		got.Refusal != rejectUnknownLaunch {
 		t.Errorf("another machine: DecidedGrant = %+v, want rejectUnknownLaunch", got)
 	}

@@ -131,7 +131,7 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 
 	// Any other run blocks, unless the command has ended on some machines and only silent machines remain.
 	silent := int(r.Counts[model.Launched]) // machines that have not answered their launch
-	reconnected := r.Backs                  // machines that were assumed lost, but still run the command
+	reconnected := r.ReconnectedTargets     // machines that were assumed lost, but still run the command
 	othersInProgress := r.Counts.Unfinished() > silent || reconnected > 0
 	onlySilentRemain := silent > 0 && !othersInProgress
 	if !onlySilentRemain || !r.commandEndedOnAnyMachine() {

@@ -29,7 +29,7 @@ func (s *state) eachLostCommand(j *job, st *start, nowMillis int64, yield func(*
 	}
 	def := s.definitionByDigest(j.Digest).job
 	isCoveredByLock := def.UseWrapper && (def.NumberOfTargets == 0 || def.MayOverlap())
-	if isCoveredByLock || def.AllowOverlap || def.Retry.Lost {
+	if isCoveredByLock || def.AllowOverlap || def.Retry.IncludesLost {
 		return
 	}
 

@@ -21,7 +21,7 @@ func (h *harness) targetStates(num uint64) (states []string) {
 func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = model.OverlapMachine
+	j.OverlapScope = model.OverlapMachine
 	h.configure(model.DefaultSettings(), j)
 
 	first, launch := h.launchRun("j", t0+1, "a", "b", "c")
@@ -139,14 +139,14 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			h := newHarness(t)
 			j := testJob("j")
 			j.Batch = model.Batch{Size: 2}
-			j.StopAfter = test.limit
-			j.Unreachable = test.unreachable
+			j.StopAfterFailures = test.limit
+			j.MaxUnreachable = test.unreachable
 			h.configure(model.DefaultSettings(), j)
 
 			h.now = (t0 + 1) * 1000
 			num := h.claim("j", t0+1).Run
 			mustAccept(t, h.applyAsLeader(&SetTargets{
-				Run: num, Attempt: "1", Last: true, Machines: []string{"down", "a", "b", "c"}, Down: []int{0},
+				Run: num, ListID: "1", Last: true, Machines: []string{"down", "a", "b", "c"}, DownIndexes: []int{0},
 			}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, test.codes...)
 			next := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
@@ -242,11 +242,11 @@ func TestHeldMachineStopsNoRollout(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.Batch = model.Batch{Size: 1}
-	j.StopAfter = model.MachineLimit{Machines: 1}
+	j.StopAfterFailures = model.MachineLimit{Machines: 1}
 	h.configure(model.DefaultSettings(), j)
 	h.now += 60_000
 	run := h.claim("j", h.now/1000).Run
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"held", "b"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, ListID: "1", Last: true, Machines: []string{"held", "b"}}))
 
 	end := model.TargetEnd{From: model.Waiting, State: model.NotStarted}
 	mustAccept(t, h.applyAsLeader(&EndTargets{Run: run, Ends: []model.TargetEnd{end}}))

@@ -79,7 +79,7 @@ func TestQueuedRunIsWokenAfterItsJobAllowsOverlapAgain(t *testing.T) {
 	h := newHarness(t)
 	overlapping, replacing := testJob("j"), testJob("j")
 	overlapping.AllowOverlap = true
-	replacing.Queue = model.QueueReplace
+	replacing.OverlapAction = model.QueueReplace
 	h.configure(model.DefaultSettings(), overlapping)
 	earlier := h.launchManually("j", nil, "m1")
 	h.requestGrant(earlier, 0, 1)
@@ -87,7 +87,7 @@ func TestQueuedRunIsWokenAfterItsJobAllowsOverlapAgain(t *testing.T) {
 	queued := h.resolveTo(h.startManually("j", nil), "m1")
 	h.configure(model.DefaultSettings(), overlapping)
 	var woken []uint64
-	h.store.opts.Changed = func(c Change) { woken = append(woken, c.Runs...) }
+	h.store.opts.OnChange = func(c Change) { woken = append(woken, c.Runs...) }
 
 	h.report(targetRef(earlier, 0), 1, resultUpdate(1, 143))
 

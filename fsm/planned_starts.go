@@ -71,19 +71,19 @@ func (a *applier) planStart(j *job, def *model.Job, req *model.StartRequest) any
 	a.s.planned.put(p)
 
 	a.s.addIdempotencyRecord(idempotencyRecord{
-		Key:           p.KeyPrefix + req.Key,
+		Key:           p.KeyPrefix + req.IdempotencyKey,
 		RunID:         p.ID,
 		RequestDigest: requestDigest(req, model.Digest{}),
 		Millis:        maxMillis, // far in the future, so that the key does not expire while the start is pending
 	})
 	a.emitEvent(model.Event{
-		Type:  model.EventStartPlanned,
-		Job:   j.Name,
-		Group: j.Group,
-		Run:   p.ID,
-		Actor: p.Actor,
-		Since: p.dueMillis(),
-		Text:  req.Note,
+		Type:        model.EventStartPlanned,
+		Job:         j.Name,
+		Group:       j.Group,
+		Run:         p.ID,
+		Actor:       p.Actor,
+		SinceMillis: p.dueMillis(),
+		Text:        req.Note,
 	})
 	return RunStarted{RunID: p.ID}
 }
@@ -224,7 +224,7 @@ func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip model.Skip) {
 // resetIdempotencyKeyExpiry sets a new expiry time for a planned start's idempotency key: one day after the given
 // timestamp.
 func (s *state) resetIdempotencyKeyExpiry(p *plannedStart, millis int64) {
-	record, ok := s.startKeys.Get(p.KeyPrefix + p.Request.Key)
+	record, ok := s.startKeys.Get(p.KeyPrefix + p.Request.IdempotencyKey)
 	if !ok || record.RunID != p.ID {
 		return // a restore has replaced the keys
 	}

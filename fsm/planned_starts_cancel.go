@@ -102,14 +102,14 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) model.
 	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis) // the key was kept while p was pending; it now expires in a day
 
 	return model.Event{
-		Type:  model.EventStartDropped,
-		Job:   p.Request.Job,
-		Group: a.s.currentGroupOf(p),
-		Run:   p.ID,
-		Actor: p.Actor,
-		Since: p.dueMillis(),
-		State: state,
-		Text:  reason,
+		Type:        model.EventStartDropped,
+		Job:         p.Request.Job,
+		Group:       a.s.currentGroupOf(p),
+		Run:         p.ID,
+		Actor:       p.Actor,
+		SinceMillis: p.dueMillis(),
+		State:       state,
+		Text:        reason,
 	}
 }
 
@@ -147,15 +147,15 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	}
 
 	event := model.Event{
-		Type:    model.EventStartDropped,
-		Job:     r.Job,
-		Group:   r.Group,
-		Run:     r.ID,
-		Actor:   r.Actor,
-		Since:   a.s.scheduledMillis(r),
-		State:   model.StartSkipped,
-		Text:    reason,
-		Counted: machinesWithOutcome,
+		Type:        model.EventStartDropped,
+		Job:         r.Job,
+		Group:       r.Group,
+		Run:         r.ID,
+		Actor:       r.Actor,
+		SinceMillis: a.s.scheduledMillis(r),
+		State:       model.StartSkipped,
+		Text:        reason,
+		Counted:     machinesWithOutcome,
 	}
 	a.emitPlannedStartDropped(event, def.Notify)
 }

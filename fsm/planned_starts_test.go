@@ -34,7 +34,7 @@ func newPlanningHarnessWithRules(t *testing.T, rules Command) *harness {
 
 func planCommand(key string, at int64) *StartRun {
 	return &StartRun{Request: model.StartRequest{
-		Job: "j", Key: key, At: at, Note: "release", Parameters: map[string]string{"V": "14"},
+		Job: "j", IdempotencyKey: key, At: at, Note: "release", Parameters: map[string]string{"V": "14"},
 	}}
 }
 
@@ -211,7 +211,7 @@ func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
 		cmd := planCommand("k", plannedAt)
 		cmd.Request.Machines = []string{"m"}
 		end(h, h.startPlanned(h.apply(cmd).(RunStarted).RunID, plannedAt*1000).Num)
-		if events := h.store.View().Told(); len(events) != 1 || events[0].Type != model.EventStartDropped {
+		if events := h.store.View().RecentAlertEvents(); len(events) != 1 || events[0].Type != model.EventStartDropped {
 			t.Errorf("%s: notifications = %+v, want one about the dropped start", name, events)
 		}
 	}
@@ -238,7 +238,8 @@ func TestPlannedRunThatSkipsSomeMachinesIsReported(t *testing.T) {
 		matched := prevent(h)
 		h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(id, plannedAt*1000).Num, matched...)), 0)
 		want := "only on b (" + state + "); the other machines are in run " + id
-		if events := h.store.View().Told(); len(events) != 1 || events[0].Text != want || events[0].Counted == 0 {
+		if events := h.store.View().RecentAlertEvents(); len(events) != 1 || events[0].Text != want ||
+			events[0].Counted == 0 {
 			t.Errorf("notifications = %+v, want one with %q", events, want)
 		}
 	}
@@ -251,7 +252,7 @@ func TestPlannedRunThatPicksOtherMachinesIsNotReported(t *testing.T) {
 	h.configure(model.DefaultSettings(), j)
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "b"}})
 	h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(h.plan("k"), plannedAt*1000).Num, "a", "b")), 0)
-	if events := h.store.View().Told(); len(events) > 0 {
+	if events := h.store.View().RecentAlertEvents(); len(events) > 0 {
 		t.Errorf("notifications = %+v, want none", events)
 	}
 }
@@ -261,7 +262,7 @@ func TestPlannedRunWithoutMachinesIsReportedWhileJobIsFailing(t *testing.T) {
 	h.runToEnd("j", 1)
 	id := h.plan("k")
 	h.applyAsLeader(&EndRun{Run: h.startPlanned(id, plannedAt*1000).Num, State: model.RunNoTargets})
-	if events := h.store.View().Told(); len(events) != 2 || events[1].Run != id {
+	if events := h.store.View().RecentAlertEvents(); len(events) != 2 || events[1].Run != id {
 		t.Errorf("notifications = %+v, want the earlier failure and that of the planned start", events)
 	}
 }
@@ -279,7 +280,7 @@ func TestLatePlannedStartIsCheckedAgainstItsPlannedTime(t *testing.T) {
 	j.StartWithin = 5 * time.Second
 	h.configure(model.DefaultSettings(), j)
 	r := h.startPlanned(h.plan("k"), at+20_000)
-	deadline, reason := h.store.View().StartBy(r.Num)
+	deadline, reason := h.store.View().StartDeadline(r.Num)
 	if deadline != at+5000 || !strings.Contains(reason, "no leader was ready") {
 		t.Errorf("deadline = %d (%s), want five seconds after the planned time", deadline, reason)
 	}
@@ -292,10 +293,10 @@ func TestPlannedStartRunsLateOrQueued(t *testing.T) {
 	}
 	h = newPlanningHarness(t)
 	j := plannedJob()
-	j.Queue = model.QueueWait
+	j.OverlapAction = model.QueueWait
 	h.configure(model.DefaultSettings(), j)
 	h.launchRun("j", t0+1, "m")
-	if r := h.startPlanned(h.plan("k"), plannedAt*1000); r == nil || h.store.View().Held(r.Num) == nil {
+	if r := h.startPlanned(h.plan("k"), plannedAt*1000); r == nil || h.store.View().BlockingRun(r.Num) == nil {
 		t.Errorf("run = %+v, want one that waits for the unfinished run", r)
 	}
 }
@@ -376,13 +377,13 @@ func TestPlannedStartsAreListedByJobAndTime(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("j"), testJob("j_1"))
 	for i, job := range []string{"j", "j_1", "j"} {
 		mustAccept(t, h.apply(&StartRun{
-			Request: model.StartRequest{Job: job, Key: fmt.Sprint(i), At: plannedAt - int64(i)},
+			Request: model.StartRequest{Job: job, IdempotencyKey: fmt.Sprint(i), At: plannedAt - int64(i)},
 		}))
 	}
 	for job, want := range map[string][]string{"": {"2", "1", "0"}, "j": {"2", "0"}, "j_1": {"1"}} {
 		var keys []string
 		for _, p := range h.store.View().PlannedStarts(job) {
-			keys = append(keys, p.Request.Key)
+			keys = append(keys, p.Request.IdempotencyKey)
 		}
 		if !slices.Equal(keys, want) {
 			t.Errorf("starts of %q have the keys %q, want %q", job, keys, want)

@@ -77,7 +77,7 @@ type problem struct {
 	Stage failureStage `cbor:"28,keyasint,omitempty"`
 	// Planned is true if a planned start has had this failure since it was last reported.
 	Planned bool `cbor:"29,keyasint,omitempty"`
-	// News is the [model.ProblemReport.News] of the report that added the problem to the alert.
+	// News is the [model.ProblemReport.LastAdditionID] of the report that added the problem to the alert.
 	News uint64 `cbor:"30,keyasint,omitempty"`
 	// AwaitsStartUntil is the time in Unix milliseconds until which a resumed failure waits for the next start, or 0.
 	AwaitsStartUntil int64 `cbor:"31,keyasint,omitempty"`

@@ -81,13 +81,13 @@ func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
 // RunInProgress holds the facts that show whether a run hangs.
 type RunInProgress struct {
 	Run *model.Run
-	// Job is the job's current definition, and RunsWith that of the run.
-	Job, RunsWith *model.Job
+	// Job is the job's current definition, and RunDefinition that of the run.
+	Job, RunDefinition *model.Job
 	// SinceMillis is the time from which the run's duration counts.
 	SinceMillis int64
-	// UsualMillis is the longest duration among the job's recent runs, or 0 if there were none.
-	UsualMillis   int64
-	BlockedStarts int
+	// LongestRecentMillis is the longest duration among the job's recent runs, or 0 if there were none.
+	LongestRecentMillis int64
+	BlockedStarts       int
 }
 
 // RunsInProgress calls yield for each active run of a job, unless the run is known to hang.
@@ -96,12 +96,12 @@ func (v *View) RunsInProgress(yield func(RunInProgress) bool) {
 	s.activeRuns.Scan(func(key jobRunKey) bool {
 		j, r, ok := s.findRunThatMayHang(key.num)
 		return !ok || yield(RunInProgress{
-			Run:           &r.Run,
-			Job:           s.definitionByDigest(j.Digest).job,
-			RunsWith:      s.definitionOfRun(r),
-			SinceMillis:   max(s.durationStartMillis(r), j.blockerOf(r).DelayedMillis),
-			UsualMillis:   j.usualDurationMillis(),
-			BlockedStarts: j.blockerOf(r).Skips,
+			Run:                 &r.Run,
+			Job:                 s.definitionByDigest(j.Digest).job,
+			RunDefinition:       s.definitionOfRun(r),
+			SinceMillis:         max(s.durationStartMillis(r), j.blockerOf(r).DelayedMillis),
+			LongestRecentMillis: j.usualDurationMillis(),
+			BlockedStarts:       j.blockerOf(r).Skips,
 		})
 	})
 }
@@ -148,7 +148,7 @@ func (a *applier) recordBlockedMachines(r *run) {
 	}
 	var blockers []string
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
-		runsCommand := other.Counts[model.Granted]+other.Counts[model.Started] > 0 || other.Backs > 0
+		runsCommand := other.Counts[model.Granted]+other.Counts[model.Started] > 0 || other.ReconnectedTargets > 0
 		if other.Num < r.Num && runsCommand {
 			blockers = append(blockers, other.ID)
 		}

@@ -9,10 +9,10 @@ import (
 
 // startAfterDeparture starts "j" on the named machines, after the machine left has stopped matching it.
 func (h *harness) startAfterDeparture(left string, named ...string) uint64 {
-	request := model.StartRequest{Job: "j", Key: "departure", Machines: named}
+	request := model.StartRequest{Job: "j", IdempotencyKey: "departure", Machines: named}
 	num := h.apply(&StartRun{Request: request}).(RunStarted).Run
 	matched := slices.DeleteFunc(slices.Clone(named), func(name string) bool { return name == left })
-	h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: matched, Left: []string{left}})
+	h.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: matched, DepartedMachines: []string{left}})
 	return num
 }
 
@@ -44,7 +44,7 @@ func TestStartOnNamedMachinesEndsFailureOfMachineThatLeft(t *testing.T) {
 				t.Errorf("problems = %+v, class = %s; want none and %s",
 					status.Problems, h.run(num).Class(), test.wantClass)
 			}
-			if ended := h.store.View().Told()[1].Report.Ended; ended[0].End != model.ProblemNotTargeted {
+			if ended := h.store.View().RecentAlertEvents()[1].Report.Ended; ended[0].End != model.ProblemNotTargeted {
 				t.Errorf("reported ends = %+v, want that m1 has left", ended)
 			}
 			h.assertStartsAfterSuccess(test.wantAfter)
@@ -58,7 +58,7 @@ func TestMachineThatLeftDoesNotFailRetry(t *testing.T) {
 	h.now = h.run(first.Run).Attempt.RetryMillis
 	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(RetryRunsResult).Runs[0]
 
-	h.applyAsLeader(&SetTargets{Run: retry, Attempt: "1", Last: true, Left: []string{"m1"}})
+	h.applyAsLeader(&SetTargets{Run: retry, ListID: "1", Last: true, DepartedMachines: []string{"m1"}})
 
 	h.assertReports()
 	h.assertStartsAfterSuccess(1)

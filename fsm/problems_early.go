@@ -44,7 +44,7 @@ func (s *state) findCertainFailure(num uint64) *bestCase {
 	best.Machines = slices.DeleteFunc(slices.Clone(best.Machines), func(m machineResult) bool {
 		i, isTarget := r.findMachine(m.Machine)
 		isBeingRetried := isTarget && !r.targetAt(i).State.Final()
-		isBeingReplaced := !isTarget && r.Attempt != nil && slices.Contains(r.Attempt.Instead, m.Machine)
+		isBeingReplaced := !isTarget && r.Attempt != nil && slices.Contains(r.Attempt.ReplacedMachines, m.Machine)
 		mayEnd := m.State == model.Lost || isBeingRetried || isBeingReplaced ||
 			slices.Contains(st.Departed, m.Machine)
 		best.Excused += boolToInt(mayEnd)

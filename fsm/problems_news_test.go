@@ -34,17 +34,19 @@ func TestEachLaterProblemReplacesTheNews(t *testing.T) {
 	h.runEverywhere(0, 1)
 	next := h.repeatedReport()
 
-	if first.News != 0 || first.WasMarked || next.News+next.EndedNews != 0 || next.WasMarked {
+	if first.LastAdditionID != 0 || first.WasMarkedKnown || next.LastAdditionID+next.EndedAdditionID != 0 ||
+		next.WasMarkedKnown {
 		t.Errorf("first reports = %+v and %+v, want no news and no mark", first, next)
 	}
-	if second.News == 0 || second.EndedNews != 0 || !second.WasMarked || second.Problem.Known {
+	if second.LastAdditionID == 0 || second.EndedAdditionID != 0 || !second.WasMarkedKnown || second.Problem.Known {
 		t.Errorf("second report = %+v, want the first news, after a mark", second)
 	}
-	if third.News <= second.News || third.EndedNews != second.News || third.Problem.Kind != model.AlertLate {
-		t.Errorf("third report = %+v, want the lateness in place of news %d", third, second.News)
+	if third.LastAdditionID <= second.LastAdditionID || third.EndedAdditionID != second.LastAdditionID ||
+		third.Problem.Kind != model.AlertLate {
+		t.Errorf("third report = %+v, want the lateness in place of news %d", third, second.LastAdditionID)
 	}
-	if repaired.News != 0 || repaired.EndedNews != third.News {
-		t.Errorf("report after the repair = %+v, want the end of news %d", repaired, third.News)
+	if repaired.LastAdditionID != 0 || repaired.EndedAdditionID != third.LastAdditionID {
+		t.Errorf("report after the repair = %+v, want the end of news %d", repaired, third.LastAdditionID)
 	}
 }
 
@@ -59,7 +61,7 @@ func TestUpgradeRepeatsNoFailure(t *testing.T) {
 	mustAccept(t, h.apply(NewestRules()))
 	h.runEverywhere(1, asUnreachable)
 	h.assertReports()
-	if report := h.repeatedReport(); report.News != 0 || !report.WasMarked {
+	if report := h.repeatedReport(); report.LastAdditionID != 0 || !report.WasMarkedKnown {
 		t.Errorf("report = %+v, want a mark and no news", report)
 	}
 
@@ -114,13 +116,14 @@ func TestMarkEndsTheNews(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.runEverywhere(1, 0, 0)
 	h.runEverywhere(1, 1, 0)
-	news := h.repeatedReport().News
+	news := h.repeatedReport().LastAdditionID
 
 	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
 	marked := h.repeatedReport()
 	h.runEverywhere(1, 1, 1)
 
-	if next := h.repeatedReport(); marked.News != 0 || marked.EndedNews != news || next.EndedNews != news {
+	if next := h.repeatedReport(); marked.LastAdditionID != 0 || marked.EndedAdditionID != news ||
+		next.EndedAdditionID != news {
 		t.Errorf("reports = %+v and %+v, want both to end the news %d", marked, next, news)
 	}
 }
@@ -134,7 +137,7 @@ func TestAlertIsKnownOnceOnlyMarkedProblemsRemain(t *testing.T) {
 	during := h.repeatedReport()
 	h.runEverywhere(1, 0)
 
-	if after := h.repeatedReport(); during.WasMarked || !after.WasMarked {
+	if after := h.repeatedReport(); during.WasMarkedKnown || !after.WasMarkedKnown {
 		t.Errorf("reports = %+v and %+v, want only the second marked", during, after)
 	}
 }
@@ -148,8 +151,8 @@ func TestProblemThatEndsBeforeItsReportIsPastNews(t *testing.T) {
 	h.runEverywhere(0, asUnreachable)
 	h.reportProblems(ReportPace{})
 
-	hasPastNews := func(e model.Event) bool { return e.Report != nil && e.Report.PastNews != 0 }
-	if report := h.repeatedReport(); !slices.ContainsFunc(h.events(), hasPastNews) || report.EndedNews != 0 {
+	hasPastNews := func(e model.Event) bool { return e.Report != nil && e.Report.PastAdditionID != 0 }
+	if report := h.repeatedReport(); !slices.ContainsFunc(h.events(), hasPastNews) || report.EndedAdditionID != 0 {
 		t.Errorf("repeated report = %+v, want past news before it, which it doesn't end", report)
 	}
 }

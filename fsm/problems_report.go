@@ -48,18 +48,18 @@ type endingRun struct {
 
 // ReportPace is the leader's record of a job's recent messages. The state stores it for the next leader.
 type ReportPace struct {
-	// Millis is the time of the last message, and Open the number of problems that were open then.
-	Millis int64 `cbor:"1,keyasint,omitempty"`
-	Open   int   `cbor:"2,keyasint,omitempty"`
+	// LastMessageMillis is the time of the last message, and OpenProblems the number of problems that were open then.
+	LastMessageMillis int64 `cbor:"1,keyasint,omitempty"`
+	OpenProblems      int   `cbor:"2,keyasint,omitempty"`
 	// Messages counts the messages that were sent without a long pause.
 	Messages int `cbor:"3,keyasint,omitempty"`
 	// PauseMillis is the pause before the next summary of an unsteady job. It is 0 for any other job. The recovery of
 	// an unsteady job is not reported.
 	PauseMillis int64 `cbor:"4,keyasint,omitempty"`
-	// Kinds combines the [Unreported.Kinds] of the last summary and the messages after it.
+	// Kinds combines the [UnreportedChanges.Kinds] of the last summary and the messages after it.
 	Kinds uint8 `cbor:"5,keyasint,omitempty"`
-	// Updates counts the partial recoveries that were sent without a long pause. Messages omits them.
-	Updates int `cbor:"6,keyasint,omitempty"`
+	// PartialRecoveries counts the partial recoveries that were sent without a long pause. Messages omits them.
+	PartialRecoveries int `cbor:"6,keyasint,omitempty"`
 }
 
 // Unsteady reports whether the job is reported in summaries.
@@ -74,8 +74,8 @@ type JobReport struct {
 // ReportProblems is the command that notifies channels of the changes in their jobs' problems.
 type ReportProblems struct {
 	Jobs []JobReport `cbor:"1,keyasint,omitempty"`
-	// Remind lists the channels that get all of their open alerts again.
-	Remind []string `cbor:"2,keyasint,omitempty"`
+	// RemindChannels lists the channels that get all of their open alerts again.
+	RemindChannels []string `cbor:"2,keyasint,omitempty"`
 	// Resume lists the jobs that have suspended failures to open again.
 	Resume []Resumption `cbor:"3,keyasint,omitempty"`
 }
@@ -96,30 +96,31 @@ func (c *ReportProblems) apply(a *applier) any {
 			a.s.updateUnreportedIndex(j)
 		}
 	}
-	for _, channel := range c.Remind {
+	for _, channel := range c.RemindChannels {
 		a.remindChannel(channel)
 	}
 	return Done{}
 }
 
-// Unreported describes the changes that have not been sent to a job's channels.
-type Unreported struct {
+// UnreportedChanges describes the changes that have not been sent to a job's channels.
+type UnreportedChanges struct {
 	Job string
-	// New is true if the channels don't know of some problem. Ended is true if one that they know of has ended.
-	New, Ended bool
+	// HasNewProblem is true if the channels don't know of some problem. HasEndedProblem is true if one that they know
+	// of has ended.
+	HasNewProblem, HasEndedProblem bool
 	// Requested is true if a user's action calls for a report: the job got a channel, or a mark has expired.
 	Requested bool
-	// Removed is true if the job was removed from the configuration.
-	Removed bool
-	// Open is the number of open problems, without those that are held back.
-	Open int
+	// JobRemoved is true if the job was removed from the configuration.
+	JobRemoved bool
+	// OpenProblems is the number of open problems, without those that are held back.
+	OpenProblems int
 	// FailsAsWhole is true if one of those is a start that failed before it had machines.
 	FailsAsWhole bool
 	// Kinds has a bit for each kind of problem that is new, open or has ended, and one for a failure on all of several
 	// machines.
 	Kinds uint8
-	// Planned is true if the channels don't know that a planned start has failed.
-	Planned bool
+	// PlannedStartFailed is true if the channels don't know that a planned start has failed.
+	PlannedStartFailed bool
 	// FailureStreak counts the job's failed and missed starts in a row.
 	FailureStreak int
 	// CanResume is true if the maintenance that has suspended a failure is over.
@@ -133,25 +134,25 @@ type Unreported struct {
 }
 
 // UnreportedJobs calls yield for each job that may need a report at nowMillis, in order of name.
-func (v *View) UnreportedJobs(nowMillis int64, yield func(Unreported) bool) {
+func (v *View) UnreportedJobs(nowMillis int64, yield func(UnreportedChanges) bool) {
 	v.s.unreportedJobs.Scan(func(name string, _ struct{}) bool {
 		j, _ := v.s.jobs.Get(name)
 		return yield(v.s.findUnreported(j, nowMillis))
 	})
 }
 
-func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
-	u := Unreported{Job: j.Name, Recovered: true, ChangedMillis: j.Reports.ChangedMillis, Pace: j.Reports.Pace}
+func (s *state) findUnreported(j *job, nowMillis int64) UnreportedChanges {
+	u := UnreportedChanges{Job: j.Name, Recovered: true, ChangedMillis: j.Reports.ChangedMillis, Pace: j.Reports.Pace}
 	u.FailureStreak = j.FailureStreak
 	u.CanResume = slices.ContainsFunc(j.Suspended, func(p problem) bool { return s.canResume(&p, nowMillis) })
 	failing := 0
 	for i := range j.Problems {
 		p := &j.Problems[i]
 		isNew := s.isNews(j, p, nowMillis)
-		u.New = u.New || isNew
-		u.Ended = u.Ended || (p.Reported && (p.Improved || !p.isOpen()))
+		u.HasNewProblem = u.HasNewProblem || isNew
+		u.HasEndedProblem = u.HasEndedProblem || (p.Reported && (p.Improved || !p.isOpen()))
 		if p.isOpen() && (p.Reported || isNew) {
-			u.Open++
+			u.OpenProblems++
 			u.FailsAsWhole = u.FailsAsWhole || (p.Kind == problemFailed && p.Machine == noMachine)
 		}
 		if p.Reported || isNew {
@@ -161,19 +162,19 @@ func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 			failing++
 			u.Kinds |= uint8(boolToInt(p.Count > 1 && failing >= p.Count)) << numProblemKinds
 		}
-		u.Planned = u.Planned || (isNew && p.Planned)
+		u.PlannedStartFailed = u.PlannedStartFailed || (isNew && p.Planned)
 		u.Recovered = u.Recovered && !p.isOpen()
 	}
 
 	// Good news waits while a start that has failed somewhere is being retried.
-	u.Ended = (u.Ended || (u.Recovered && j.Alert != nil && !u.Pace.Unsteady())) && !j.isRetrying()
-	if u.Ended && u.Recovered { // nor has the job recovered while another failure waits to be opened
+	u.HasEndedProblem = (u.HasEndedProblem || (u.Recovered && j.Alert != nil && !u.Pace.Unsteady())) && !j.isRetrying()
+	if u.HasEndedProblem && u.Recovered { // nor has the job recovered while another failure waits to be opened
 		isFailing := func(st start) bool { return st.Running && s.findCertainFailure(st.lastAttempt()) != nil }
-		u.Ended = !slices.ContainsFunc(j.Starts, isFailing)
+		u.HasEndedProblem = !slices.ContainsFunc(j.Starts, isFailing)
 	}
 	hasNewAudience := len(s.addedChannels(j)) > 0 && j.hasOpenProblem(isReportedAndUnmarked)
 	u.Requested = hasNewAudience || j.hasExpiredMark(nowMillis)
-	u.Removed = !j.Active
+	u.JobRemoved = !j.Active
 	return u
 }
 
@@ -261,19 +262,19 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 	}
 	u := a.s.findUnreported(j, a.env.Millis)
 	report := model.ProblemReport{Unsteady: pace.Unsteady(), Settled: u.Pace.Unsteady() && !pace.Unsteady()}
-	if u.New || u.Ended || report.Settled {
+	if u.HasNewProblem || u.HasEndedProblem || report.Settled {
 		j.Reports.Pace = pace
 	}
 
 	// Nothing has repaired a removed job's new failure, so a recovery right after it would hide it.
-	report.JobRemoved = u.New && u.Removed && a.s.omitsRecoveryOfRemovedJob()
+	report.JobRemoved = u.HasNewProblem && u.JobRemoved && a.s.omitsRecoveryOfRemovedJob()
 
 	isComplete := a.reportNewProblems(j, report)
 	if j.Alert == nil {
 		return
 	}
 	u = a.s.findUnreported(j, a.env.Millis)
-	if !u.Ended && !(report.Settled && !u.Recovered) {
+	if !u.HasEndedProblem && !(report.Settled && !u.Recovered) {
 		return
 	}
 
@@ -286,7 +287,7 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 	case u.Recovered && !report.Unsteady:
 		a.reportRecovery(j, report)
 	case !isComplete:
-		report.Update = true
+		report.HasOnlyEnded = true
 		a.raiseJobAlert(j, j.currentAlertEvent(report), a.s.channelsOfJob(j))
 	}
 	j.Problems = slices.DeleteFunc(j.mutableProblems(), func(p problem) bool { return p.Reported && !p.isOpen() })
@@ -338,7 +339,7 @@ func (a *applier) reportNewProblems(j *job, report model.ProblemReport) (isCompl
 			if slices.ContainsFunc(news, (*problem).isOpen) {
 				j.Reports.setNews(newsID)
 			} else {
-				event.Report.PastNews = newsID
+				event.Report.PastAdditionID = newsID
 			}
 			a.raiseJobAlert(j, event, a.s.channelsOfJob(j))
 			isComplete = true
@@ -386,7 +387,7 @@ func (s *state) addressAlertEvent(j *job, e model.Event, channels []string) mode
 	e.Job = j.Name
 	e.Group = j.Group
 	e.Channels = channels
-	e.Since = j.Alert.Millis
+	e.SinceMillis = j.Alert.Millis
 	e.Report.AlertGroup = j.Reports.AlertGroup
 	if s.tracksNews() {
 		j.addContextToReport(e.Report)

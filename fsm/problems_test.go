@@ -23,7 +23,7 @@ func (h *harness) assertReports(want ...string) {
 		switch {
 		case e.Type == model.EventAlertEnded:
 			words[0] = "over"
-		case e.Report.Update:
+		case e.Report.HasOnlyEnded:
 			words[0] = "update"
 		case e.Report.Reminder:
 			words[0] = "reminder"
@@ -100,7 +100,7 @@ func TestDeadMachineHidesNoOtherFailure(t *testing.T) {
 
 func TestMachineThatIsOffKeepsItsFailure(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
-		j.Unreachable = model.FullShare
+		j.MaxUnreachable = model.FullShare
 		j.NotifyAfter = 2
 	})
 
@@ -185,7 +185,7 @@ func TestRetryKeepsNewerFailureOnOtherMachine(t *testing.T) {
 func TestNewerFailureWithinThresholdDelaysNoDependentJob(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Success = model.FullShare / 4 * 3
+		j.MinSuccess = model.FullShare / 4 * 3
 	})
 	first := h.runEverywhere(1, 1, 0, 0)
 	h.runOn("m4", 1)
@@ -200,7 +200,7 @@ func TestNewerFailureWithinThresholdDelaysNoDependentJob(t *testing.T) {
 func TestFailureOfSparedMachineIsNew(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
 		j.Batch = model.Batch{Size: 1}
-		j.StopAfter = model.MachineLimit{Machines: 1}
+		j.StopAfterFailures = model.MachineLimit{Machines: 1}
 	})
 	failFirstOf := func(machines ...string) {
 		launch := h.launchManually("j", nil, machines...)
@@ -258,7 +258,7 @@ func TestForeignRestoreReportsNothingDuringItsMaintenance(t *testing.T) {
 				part.ID = "r"
 				mustAccept(t, drill.apply(&part))
 			}
-			mustAccept(t, drill.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
+			mustAccept(t, drill.apply(&Restore{ID: "r", Parts: len(parts), AllowOtherCluster: true}))
 			drill.assertReports()
 
 			mustAccept(t, drill.apply(&LiftWindow{Scope: model.ScopeAll}))
@@ -271,7 +271,7 @@ func TestRetryOfFailedLaunchLeavesOutCoveredMachines(t *testing.T) {
 	for name, named := range map[string][]string{"named machines": {"m1", "m2"}, "all machines": nil} {
 		t.Run(name, func(t *testing.T) {
 			h := newReportingHarness(t, withOneRetry)
-			request := model.StartRequest{Job: "j", Key: "first", Machines: named}
+			request := model.StartRequest{Job: "j", IdempotencyKey: "first", Machines: named}
 			first := h.apply(&StartRun{Request: request}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: first, State: model.RunLaunchFailed})
 			h.runOn("m1", 0)
@@ -475,7 +475,7 @@ func TestNewChannelIsNotifiedOfOpenProblems(t *testing.T) {
 func TestFailedPlannedStartIgnoresNotifyAfter(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) { j.NotifyAfter = 2 })
 	at := h.now/1000 + 60
-	id := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", At: at}}).(RunStarted).RunID
+	id := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k", At: at}}).(RunStarted).RunID
 
 	h.endAll(h.launchNext(h.resolveTo(h.startPlanned(id, at*1000).Num, "m1")), 1)
 
@@ -541,7 +541,7 @@ func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 			h.endTargets(lost, asLost)
 			h.now += 1000
 
-			manual := &StartRun{Request: model.StartRequest{Job: "j", Key: "x"}}
+			manual := &StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "x"}}
 			mustReject(t, h.apply(manual), model.CodeConflict)
 			if result := h.claim("j", h.now/1000); result.Skip != model.SkipOverlap {
 				t.Fatalf("claim = %+v, want it skipped", result)
@@ -705,11 +705,11 @@ func TestReminderListsOnlyUnmarkedProblems(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.runEverywhere(1, 0)
 	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
-	h.apply(&ReportProblems{Remind: []string{"ops"}})
+	h.apply(&ReportProblems{RemindChannels: []string{"ops"}})
 	h.assertReports("failed m1")
 
 	h.runEverywhere(1, 1)
-	h.apply(&ReportProblems{Remind: []string{"ops"}})
+	h.apply(&ReportProblems{RemindChannels: []string{"ops"}})
 	h.assertReports("failed m2 m1", "reminder m2")
 }
 
@@ -742,7 +742,7 @@ func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
 func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
 		j.Retry = model.Retry{Times: 2, Delay: time.Minute}
-		j.Unreachable = model.FullShare
+		j.MaxUnreachable = model.FullShare
 	})
 	first := h.runEverywhere(0, 1)
 	h.now += 60_000
@@ -762,7 +762,7 @@ func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
 func TestRetryThatMissedFailedMachineStaysFailedAfterLateResult(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Unreachable = model.FullShare
+		j.MaxUnreachable = model.FullShare
 	})
 	first := h.runEverywhere(asLost, 1)
 	h.now += 60_000
@@ -799,7 +799,7 @@ func TestCanceledRetryKeepsEarlierResult(t *testing.T) {
 }
 
 func TestRunThatCompletesTwoStartsTriggersOnce(t *testing.T) {
-	h := newReportingHarness(t, func(j *model.Job) { j.Overlap = model.OverlapMachine })
+	h := newReportingHarness(t, func(j *model.Job) { j.OverlapScope = model.OverlapMachine })
 	h.runEverywhere(0, 1)
 	slow := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(slow, 0)

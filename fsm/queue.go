@@ -9,7 +9,8 @@ import (
 )
 
 // Normally a start is skipped while an earlier run of the job is active. With "overlap: wait" or "overlap: replace"
-// (Job.Queue), the new run is queued instead. It waits for the earlier runs to end, and with "replace" it kills them.
+// (Job.OverlapAction), the new run is queued instead. It waits for the earlier runs to end, and with "replace" it kills
+// them.
 //
 // A queued run is an ordinary run that stays in its first state, RunClaimed: it has a scheduled time and can be killed.
 // The run that it waits for is not stored, but derived from the active runs. Each job has at most one queued run.
@@ -20,7 +21,7 @@ import (
 // canQueueBehind reports whether a new run of j may wait for the blocker instead of being skipped. The job must be
 // configured to queue, and must not have a queued run already. Nothing waits for a lost machine.
 func (s *state) canQueueBehind(blocker overlapBlocker, j *job, def *model.Job) bool {
-	if def.Queue == "" || def.AllowOverlap || blocker.isLost {
+	if def.OverlapAction == "" || def.AllowOverlap || blocker.isLost {
 		return false
 	}
 	hasQueuedRun := false
@@ -66,7 +67,7 @@ func (s *state) mustWaitFor(r, earlier *run) bool {
 // mayWaitInQueue reports whether the run r can be queued behind an earlier run of the same job. It returns false if r
 // has already started.
 func (s *state) mayWaitInQueue(r *run) bool {
-	if r.State != model.RunClaimed || s.definitionOfRun(r).Queue == "" {
+	if r.State != model.RunClaimed || s.definitionOfRun(r).OverlapAction == "" {
 		return false
 	}
 	// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there. In
@@ -142,7 +143,8 @@ func (s *state) mayHaveQueuedRun(job string) bool {
 		return false
 	}
 	queued, isStored := s.runs.Get(j.NewestQueuedRun)
-	return (isStored && s.mayWaitInQueue(queued)) || (j.Active && s.definitionByDigest(j.Digest).job.Queue != "")
+	return (isStored && s.mayWaitInQueue(queued)) ||
+		(j.Active && s.definitionByDigest(j.Digest).job.OverlapAction != "")
 }
 
 // refreshQueuedRunDefinition switches the queued run r to its job's current definition, and returns true. If r can no
@@ -205,9 +207,9 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	return ""
 }
 
-// Held returns the earlier run that is blocking a queued run, or nil if there is none. num is the number of the queued
-// run.
-func (v *View) Held(num uint64) *model.Run {
+// BlockingRun returns the earlier run that is blocking a queued run, or nil if there is none. num is the number of the
+// queued run.
+func (v *View) BlockingRun(num uint64) *model.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil

@@ -9,11 +9,11 @@ import (
 )
 
 // newHarnessWithQueuedRun returns a harness in which job "j" is running on machine a, and a second run is queued behind
-// it. queue is the job's Queue setting.
+// it. queue is the job's OverlapAction setting.
 func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *model.Launch, second uint64) {
 	h = newHarness(t)
 	j := testJob("j")
-	j.Queue = queue
+	j.OverlapAction = queue
 	j.Notify = []string{"ops"}
 	j.Retry = model.Retry{Times: 1}
 	h.configure(model.DefaultSettings(), j)
@@ -24,7 +24,7 @@ func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *mo
 	if queue == model.QueueReplace { // a run replaces others once it knows its machines
 		h.resolveTo(res.Run, "a")
 	}
-	if r := h.run(res.Run); r.State != model.RunClaimed || r.Tick != t0+2 || h.store.View().Held(r.Num) == nil {
+	if r := h.run(res.Run); r.State != model.RunClaimed || r.Tick != t0+2 || h.store.View().BlockingRun(r.Num) == nil {
 		t.Fatalf("run = %+v, want it claimed for t0+2 and held", r)
 	}
 	return h, launch, res.Run
@@ -36,20 +36,20 @@ func TestQueueHoldsOneRun(t *testing.T) {
 	if third := h.claim("j", t0+3); third.Skip != model.SkipOverlap {
 		t.Fatalf("third claim = %+v, want SkipOverlap", third)
 	}
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
-	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}),
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}), model.CodeConflict)
+	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, ListID: "1", Last: true, Machines: []string{"a"}}),
 		model.CodeConflict)
 
 	changed := testJob("j")
-	changed.Queue, changed.Command = model.QueueWait, "another"
+	changed.OverlapAction, changed.Command = model.QueueWait, "another"
 	h.configure(model.DefaultSettings(), changed)
 	h.endTargets(launch, 0)
 	r := h.run(second)
-	if def, _ := h.store.View().Definition(r.Digest); h.store.View().Held(second) != nil || r.Tick != t0+2 ||
+	if def, _ := h.store.View().Definition(r.Digest); h.store.View().BlockingRun(second) != nil || r.Tick != t0+2 ||
 		def.Command != "another" {
 		t.Errorf("second run = %+v with command %q, want it released with the edited command", r, def.Command)
 	}
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, ListID: "1", Last: true, Machines: []string{"a"}}))
 }
 
 // If the job may no longer start when a queued run's turn comes, the run ends without counting as a failure.
@@ -77,7 +77,7 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 	h, launch, second := newHarnessWithQueuedRun(t, model.QueueReplace)
 	first := h.run(launch.Run)
 	if !strings.Contains(first.KilledBy, h.run(second).ID) || first.State.Final() ||
-		h.store.View().Held(second) == nil {
+		h.store.View().BlockingRun(second) == nil {
 		t.Fatalf("first run = %+v, want it being killed by the second, which is held", first)
 	}
 	h.report(targetRef(launch, 0), 1, model.Update{
@@ -88,7 +88,7 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 		t.Errorf("run is %s, streak %d, attempt %+v; want killed, 1 and no retry",
 			got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
 	}
-	if h.store.View().Held(second) != nil || h.run(second).State != model.RunClaimed {
+	if h.store.View().BlockingRun(second) != nil || h.run(second).State != model.RunClaimed {
 		t.Error("the second run is still held or no longer claimed")
 	}
 }
@@ -101,7 +101,7 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 	h.configure(model.DefaultSettings(), j)
 
 	_, launch := h.launchRun("j", t0+1, "a")
-	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 ||
+	if deadline, reason := h.store.View().StartDeadline(launch.Run); deadline != (t0+61)*1000 ||
 		!strings.Contains(reason, "1m") {
 		t.Errorf("StartBy = %d, %s; want t0+61 and a reason naming 1m", deadline, reason)
 	}
@@ -120,7 +120,7 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 	}
 
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: model.RunLaunchFailed, Text: "x"}))
-	if got := h.run(retry.Num).Attempt; got.RetryMillis != 0 || !strings.Contains(got.Dropped, "start_within") {
+	if got := h.run(retry.Num).Attempt; got.RetryMillis != 0 || !strings.Contains(got.DropReason, "start_within") {
 		t.Errorf("attempt = %+v, want the retry dropped because of start_within", got)
 	}
 }
@@ -202,7 +202,7 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	status, _ := h.store.View().Job("a")
 	h.applyAsLeader(&ClaimRuns{
 		Claims: []model.Claim{
-			{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: model.SkipMissed},
+			{Job: "a", Digest: status.Digest, Tick: t0 + 1, LastTick: t0 + 60, Count: 60, Skip: model.SkipMissed},
 		},
 	})
 	n := 0
@@ -222,16 +222,16 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 func TestQueuedManualRunIgnoresPause(t *testing.T) {
 	h := newHarness(t)
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
+	settings.Resources = map[string]model.Resource{"db": {Slots: 1}}
 	j := testJob("j")
-	j.Queue, j.Uses = model.QueueWait, []string{"db"}
+	j.OverlapAction, j.Uses = model.QueueWait, []string{"db"}
 	h.configure(settings, j)
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true, FromMillis: h.now}})
-	second := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
+	second := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}).(RunStarted).Run
 	h.endTargets(launch, 0)
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, ListID: "1", Last: true, Machines: []string{"a"}}))
 	if launch := h.applyAsLeader(&LaunchBatch{Run: second}).(BatchLaunched).Launch; launch == nil {
 		t.Errorf("the queued manual run was not launched: %+v", h.run(second))
 	}
@@ -241,18 +241,18 @@ func TestQueuedManualRunIgnoresPause(t *testing.T) {
 func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Queue, j.Retry = model.QueueReplace, model.Retry{Times: 1}
+	j.OverlapAction, j.Retry = model.QueueReplace, model.Retry{Times: 1}
 	h.configure(model.DefaultSettings(), j)
 
 	start := func(key string, machines ...string) uint64 {
 		return h.apply(&StartRun{
-			Request: model.StartRequest{Job: "j", Key: key, Machines: machines},
+			Request: model.StartRequest{Job: "j", IdempotencyKey: key, Machines: machines},
 		}).(RunStarted).Run
 	}
 
 	launchAndGrant := func(run uint64, machines ...string) *model.Launch {
 		t.Helper()
-		mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: machines}))
+		mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, ListID: "1", Last: true, Machines: machines}))
 		launch := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
 		for i := range launch.Targets {
 			h.requestGrant(launch, i, byte(i+1))
@@ -267,7 +267,7 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h.now = attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}})
 	retry, _ := h.store.View().RunByID(h.run(first.Run).Attempt.Next)
-	if h.run(other.Run).KilledBy != "" || h.store.View().Held(retry.Num) != nil {
+	if h.run(other.Run).KilledBy != "" || h.store.View().BlockingRun(retry.Num) != nil {
 		t.Fatalf("a retry on %v killed or waits for the run on c", retry.Machines)
 	}
 
@@ -280,7 +280,7 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h.report(targetRef(other, 0), 1, model.Update{
 		Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill,
 	})
-	if h.store.View().Held(all) == nil {
+	if h.store.View().BlockingRun(all) == nil {
 		t.Error("the start does not wait for the second replaced run")
 	}
 }

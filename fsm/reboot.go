@@ -46,7 +46,7 @@ func (a *applier) forgetReboot(r *run, i uint32) {
 		a.updateDowntime(r, i, func(d *downtime) {
 			d.EndedMillis = a.env.Millis
 			if t := r.targetAt(i); t.State == model.Killed {
-				d.EndingBoot = t.host.Value().bootID + r.Reboots[k].InitStart
+				d.EndingBoot = t.host.Value().bootID + r.Reboots[k].PID1Start
 			}
 		})
 	}
@@ -101,8 +101,8 @@ func (a *applier) beginRebootStep(r *run, p model.RebootProgress, step model.Reb
 
 // showsBoot reports whether the wrapper is the first sign that t's machine has booted since the job's command.
 func (t *target) showsBoot(p *model.RebootProgress, wrapper *model.WrapperInfo) bool {
-	isKnown := func(start string) bool { return start != "" && start != model.UnknownInitStart }
-	hasNewInit := isKnown(p.InitStart) && isKnown(wrapper.InitStart) && p.InitStart != wrapper.InitStart
+	isKnown := func(start string) bool { return start != "" && start != model.UnknownPID1Start }
+	hasNewInit := isKnown(p.PID1Start) && isKnown(wrapper.PID1Start) && p.PID1Start != wrapper.PID1Start
 	return !p.HasBooted && (hasNewInit || wrapper.BootID != t.host.Value().bootID)
 }
 
@@ -129,7 +129,7 @@ func (a *applier) grantRebootStep(r *run, req *model.GrantRequest) {
 	case t.hasFlag(flagTwoHosts):
 		a.endTarget(r, i, notRebootedResult("two hosts use this machine's name"))
 		return
-	case t.showsBoot(&p, &req.Sight):
+	case t.showsBoot(&p, &req.Wrapper):
 		p.HasBooted = true
 		a.updateDowntime(r, i, func(d *downtime) { d.HasBooted = true })
 		a.beginRebootStep(r, p, model.StepCheck)

@@ -102,7 +102,7 @@ func (s *state) explainInterruption(machine string, result *targetResult) {
 // "".
 func (s *state) describePendingShutdown(wrapper *model.WrapperInfo, nowMillis int64) string {
 	k, found := s.findDowntime(wrapper.Machine, func(d *downtime) bool {
-		return d.EndingBoot != "" && d.EndingBoot == wrapper.BootID+wrapper.InitStart && !d.hasExpired(nowMillis)
+		return d.EndingBoot != "" && d.EndingBoot == wrapper.BootID+wrapper.PID1Start && !d.hasExpired(nowMillis)
 	})
 	if !found {
 		return ""

@@ -12,7 +12,7 @@ func newPartialRollout(t *testing.T, queue string) (h *harness, run uint64) {
 	patch := testJob("patch")
 	patch.Reboot = new(fullReboot)
 	patch.Batch.Size = 1
-	patch.Queue = queue
+	patch.OverlapAction = queue
 	h.configure(model.DefaultSettings(), patch)
 	return h, h.launchManually("patch", []string{"m1"}).Run
 }
@@ -29,7 +29,9 @@ func TestRebootingRunBlocksStartsOnOtherMachines(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newPartialRollout(t, "")
 
-			got := h.apply(&StartRun{Request: model.StartRequest{Job: "patch", Key: "next", Machines: tt.machines}})
+			got := h.apply(&StartRun{Request: model.StartRequest{
+				Job: "patch", IdempotencyKey: "next", Machines: tt.machines,
+			}})
 
 			mustReject(t, got, model.CodeConflict)
 		})
@@ -39,14 +41,14 @@ func TestRebootingRunBlocksStartsOnOtherMachines(t *testing.T) {
 func TestQueuedRunWaitsForRebootOnOtherMachine(t *testing.T) {
 	h, first := newPartialRollout(t, model.QueueWait)
 
-	request := model.StartRequest{Job: "patch", Key: "next", Machines: []string{"m2"}}
+	request := model.StartRequest{Job: "patch", IdempotencyKey: "next", Machines: []string{"m2"}}
 	queued := h.apply(&StartRun{Request: request}).(RunStarted).Run
 
-	if h.store.View().Held(queued) == nil {
+	if h.store.View().BlockingRun(queued) == nil {
 		t.Fatal("the run on m2 doesn't wait for the run on m1")
 	}
 	mustAccept(t, h.apply(&Kill{Run: first}))
-	if blocker := h.store.View().Held(queued); blocker != nil {
+	if blocker := h.store.View().BlockingRun(queued); blocker != nil {
 		t.Errorf("the run on m2 still waits for %s", blocker.ID)
 	}
 }

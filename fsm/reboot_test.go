@@ -25,7 +25,7 @@ func newRebootHarness(t *testing.T, reboot model.Reboot, editOther func(*model.J
 	patch, other := notifyingJob("patch", 0, "ops"), notifyingJob("j", 0, "ops")
 	patch.Reboot = &reboot
 	patch.Batch.Size = 1
-	patch.StopAfter.Machines = 1
+	patch.StopAfterFailures.Machines = 1
 	patch.Retry.Times = 1
 	if editOther != nil {
 		editOther(other)
@@ -57,9 +57,9 @@ func (h *rebootHarness) ask(wantGrant bool) {
 	h.t.Helper()
 	h.nonce++
 	req := newGrantRequest(h.launch, 0, h.nonce)
-	req.Sight.BootID = h.bootID
-	req.Sight.InitStart = h.initStart
-	if got := h.applyTwice(&StartTarget{Ask: req}).(GrantResult); got.Granted != wantGrant {
+	req.Wrapper.BootID = h.bootID
+	req.Wrapper.PID1Start = h.initStart
+	if got := h.applyTwice(&StartTarget{Request: req}).(GrantResult); got.Granted != wantGrant {
 		h.t.Fatalf("answer = %+v with progress %+v, want a grant: %t", got, h.target(h.ref).Reboot, wantGrant)
 	}
 }
@@ -105,7 +105,7 @@ func TestTurnLastsUntilBootAndCheck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newRebootHarness(t, fullReboot, nil)
 			h.runSteps(0, 0, 143)
-			h.initStart = model.UnknownInitStart
+			h.initStart = model.UnknownPID1Start
 			h.ask(false)
 			h.infer(model.Lost, model.StepBoot)
 			h.ask(false)
@@ -117,7 +117,7 @@ func TestTurnLastsUntilBootAndCheck(t *testing.T) {
 
 			h.ask(false)
 			h.assertResult(model.OK, "rebooted")
-			if got := h.target(h.ref); got.Stored != 6 || got.TwoHosts {
+			if got := h.target(h.ref); got.StoredBytes != 6 || got.HasDuplicateHost {
 				t.Errorf("target = %+v, want one host, and the output of six commands", got)
 			}
 		})
@@ -225,7 +225,7 @@ func TestFailedRebootStopsRunWithoutRetry(t *testing.T) {
 	h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1})
 
 	h.assertReports("failed m1 m2")
-	if r := h.run(h.ref.Run); r.AwaitsRetry() || !strings.Contains(r.Attempt.Dropped, "reboot") {
+	if r := h.run(h.ref.Run); r.AwaitsRetry() || !strings.Contains(r.Attempt.DropReason, "reboot") {
 		t.Errorf("attempt = %+v, want no retry because of the reboot", r.Attempt)
 	}
 }
@@ -302,7 +302,7 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 func (h *rebootHarness) startAgain(down ...int) *model.Launch {
 	h.now += 1000
 	run := h.claim("patch", h.now/1000).Run
-	targets := &SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m2", "m1"}, Down: down}
+	targets := &SetTargets{Run: run, ListID: "1", Last: true, Machines: []string{"m2", "m1"}, DownIndexes: down}
 	mustAccept(h.t, h.applyAsLeader(targets))
 	return h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
 }

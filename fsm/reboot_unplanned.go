@@ -10,10 +10,11 @@ import "github.com/syscollective/saltpeter/internal/model"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
-// machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
-// milliseconds, are included. Before them, it yields every run in which a lost machine holds resource slots.
-func (v *View) Doubtful(after int64, yield func(*model.Run) bool) {
+// RunsWithAssumedResults calls yield for each finished run that has an uncertain result, oldest first. A result is
+// uncertain if the machine never reported it and the leader had to assume it. Only runs that ended after the given
+// time, in Unix milliseconds, are included. Before them, it yields every run in which a lost machine holds resource
+// slots.
+func (v *View) RunsWithAssumedResults(after int64, yield func(*model.Run) bool) {
 	for _, num := range v.s.lostHolderRuns.Keys() {
 		if r, ok := v.Run(num); ok && !yield(r) {
 			return
@@ -85,7 +86,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 
 	// The target has already ended with an assumed result.
 	a.replaceAssumedResult(r, i, result)
-	hasRetry := r.TriedAgain() // scheduled or already started
+	hasRetry := r.HasRetry() // scheduled or already started
 	if r.State == model.RunFailed && !hasRetry {
 		a.reconsiderRetry(r)
 	}
@@ -96,7 +97,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 func (a *applier) reconsiderRetry(r *run) {
 	// Forget why the run was not retried.
 	if r.Attempt != nil {
-		r.mutableAttempt().Dropped = ""
+		r.mutableAttempt().DropReason = ""
 	}
 
 	if j := a.s.mutableJob(r.Job); j != nil {

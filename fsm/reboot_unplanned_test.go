@@ -20,8 +20,8 @@ func (h *harness) endByReboot(ref model.TargetRef, from model.TargetState) {
 // requestGrantWithBootID requests the grant for a launch's first target, as a second wrapper with the given boot ID
 // would.
 func (h *harness) requestGrantWithBootID(launch *model.Launch, bootID string) {
-	h.apply(&StartTarget{Ask: model.GrantRequest{Ref: targetRef(launch, 0), Nonce: model.Nonce{9}, Ask: 1,
-		Sight: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[0], BootID: bootID}}})
+	h.apply(&StartTarget{Request: model.GrantRequest{Ref: targetRef(launch, 0), Nonce: model.Nonce{9}, RequestNum: 1,
+		Wrapper: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[0], BootID: bootID}}})
 }
 
 // A command on a machine that rebooted has certainly ended, so it is retried. This also applies if the machine was
@@ -35,7 +35,7 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		ref := targetRef(launch, 0)
 		if from == model.Lost {
 			h.endTargets(launch, asLost)
-			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
+			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.DropReason == "" {
 				t.Fatalf("attempt = %+v, want the retry of a lost machine dropped", a)
 			}
 		} else {
@@ -49,16 +49,16 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		got, _ := h.store.View().Target(ref)
 		run := h.run(r.Num)
 		lacksStartTime := got.StartedMillis == 0 && from != model.Lost
-		if got.State != model.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" ||
+		if got.State != model.Failed || got.Assumed || got.Code != 137 || got.Text != "restarted" ||
 			lacksStartTime || run.State != model.RunFailed {
 			t.Errorf("%s: target = %+v, run is %s; want a confirmed failure with code 137", from, got, run.State)
 		}
-		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
+		if a := run.Attempt; a.RetryMillis == 0 || a.DropReason != "" {
 			t.Errorf("%s: attempt = %+v, want a retry scheduled", from, a)
 		}
 
 		h.requestGrantWithBootID(launch, "another")
-		if h.target(ref).TwoHosts {
+		if h.target(ref).HasDuplicateHost {
 			t.Errorf("%s: the rebooted machine is marked as two hosts", from)
 		}
 	}
@@ -78,8 +78,8 @@ func TestRebootIsIgnoredForTwoHosts(t *testing.T) {
 	}
 }
 
-// View.Doubtful skips the runs that ended up to the given time. Its caller only needs the last hour, however many older
-// runs have assumed results.
+// View.RunsWithAssumedResults skips the runs that ended up to the given time. Its caller only needs the last hour,
+// however many older runs have assumed results.
 func TestDoubtfulFiltersByEndTime(t *testing.T) {
 	h := newHarness(t)
 	h.configure(model.DefaultSettings(), testJob("j"))
@@ -90,7 +90,7 @@ func TestDoubtfulFiltersByEndTime(t *testing.T) {
 		ends = append(ends, h.run(r.Num).EndedMillis)
 	}
 	found := 0
-	h.store.View().Doubtful(ends[0], func(r *model.Run) bool {
+	h.store.View().RunsWithAssumedResults(ends[0], func(r *model.Run) bool {
 		found++
 		if r.EndedMillis != ends[found] {
 			t.Errorf("run %d ended at %d, want %d", r.Num, r.EndedMillis, ends[found])

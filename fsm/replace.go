@@ -15,7 +15,7 @@ import (
 // replacesEarlierRuns reports whether r kills the earlier runs of its job and takes their place ("overlap: replace"). A
 // retry never does.
 func (s *state) replacesEarlierRuns(r *run) bool {
-	return s.definitionOfRun(r).Queue == model.QueueReplace && r.retryNumber() == 0
+	return s.definitionOfRun(r).OverlapAction == model.QueueReplace && r.retryNumber() == 0
 }
 
 // replacesOnlyOnSharedMachines reports whether the given run replaces the job's earlier runs only on the machines that

@@ -13,7 +13,7 @@ import (
 // grant.
 func (h *harness) runReplaceableJob(numberOfTargets int, machines ...string) *model.Launch {
 	j := testJob("j")
-	j.Queue, j.NumberOfTargets = model.QueueReplace, numberOfTargets
+	j.OverlapAction, j.NumberOfTargets = model.QueueReplace, numberOfTargets
 	h.configure(model.DefaultSettings(), j)
 	launch := h.launchNext(h.resolveTo(h.startManually("j", nil), machines...))
 	for i := range launch.Targets {
@@ -26,9 +26,9 @@ func (h *harness) runReplaceableJob(numberOfTargets int, machines ...string) *mo
 // also sets its machines to matched. It returns the run's number.
 func (h *harness) startOn(named []string, matched ...string) uint64 {
 	h.now += 1000
-	request := model.StartRequest{Job: "j", Key: formatRunID("j", h.now), Machines: named}
+	request := model.StartRequest{Job: "j", IdempotencyKey: formatRunID("j", h.now), Machines: named}
 	run := h.apply(&StartRun{Request: request}).(RunStarted).Run
-	if h.store.View().Held(run) == nil {
+	if h.store.View().BlockingRun(run) == nil {
 		h.resolveTo(run, matched...)
 	}
 	return run
@@ -87,12 +87,12 @@ func TestReplacingStartWaitsOnlyForKilledCommands(t *testing.T) {
 	h := newHarness(t)
 	first := h.runReplaceableJob(0, "m1", "m2")
 	second := h.startOn([]string{"m2"}, "m2")
-	if h.store.View().Held(second) == nil {
+	if h.store.View().BlockingRun(second) == nil {
 		t.Fatal("the start doesn't wait for the killed command")
 	}
 	killed := model.Update{Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill}
 	h.report(targetRef(first, 1), 1, killed)
-	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "2", Last: true, Machines: []string{"m2"}}))
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, ListID: "2", Last: true, Machines: []string{"m2"}}))
 	if launch := h.launchNext(second); launch == nil || h.run(first.Run).State != model.RunRunning {
 		t.Errorf("launched %+v while the first run is %s, want both running", launch, h.run(first.Run).State)
 	}
@@ -117,7 +117,7 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	first := h.runReplaceableJob(0, "m1")
 	second := h.startManually("j", nil)
 	edited := testJob("j")
-	edited.Queue, edited.Command = model.QueueReplace, "edited"
+	edited.OverlapAction, edited.Command = model.QueueReplace, "edited"
 	h.configure(model.DefaultSettings(), edited)
 	h.resolveTo(second, "m1")
 	def, _ := h.store.View().Definition(h.run(second).Digest)
@@ -131,7 +131,7 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 func TestExpiredStartReplacesNothing(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Queue, j.StartWithin = model.QueueReplace, time.Minute
+	j.OverlapAction, j.StartWithin = model.QueueReplace, time.Minute
 	h.configure(model.DefaultSettings(), j)
 	first := h.launchNext(h.startOn(nil, "m1"))
 	h.requestGrant(first, 0, 1)

@@ -31,7 +31,7 @@ func (h *harness) markLost(ref model.TargetRef) {
 			{Target: ref.Target, From: h.target(ref).State, State: model.Lost, Text: "silent"},
 		},
 	})
-	if got := h.target(ref); got.State != model.Lost || !got.Presumed {
+	if got := h.target(ref); got.State != model.Lost || !got.Assumed {
 		h.t.Fatalf("target = %+v, want it assumed lost", got)
 	}
 }
@@ -69,11 +69,11 @@ func TestReportDeclined(t *testing.T) {
 			test.setup(h, ref)
 			resp := h.report(ref, 1, test.update)
 			got := h.target(ref)
-			if got.State != test.want || resp.Done != got.Done ||
-				got.Done != (test.want == model.NotStarted || test.want == model.Killed) {
+			if got.State != test.want || resp.Done != got.HasWrapperResult ||
+				got.HasWrapperResult != (test.want == model.NotStarted || test.want == model.Killed) {
 				t.Fatalf("target = %+v, response = %+v; wrong state or Done flag", got, resp)
 			}
-			if got.Done && (got.Code != test.want.Code() || got.Presumed || got.Won) {
+			if got.HasWrapperResult && (got.Code != test.want.Code() || got.Assumed || got.HasGrantHolder) {
 				t.Fatalf("target = %+v, want its state's code, and neither Presumed nor Won", got)
 			}
 		})
@@ -85,7 +85,7 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 	for seq := range uint64(5) {
 		h.report(ref, 1, outputUpdate(seq+1, "0123456789"))
 	}
-	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 {
+	if got := h.target(ref); got.StoredBytes != 30 || got.LeftOutBytes != 20 || got.NextSeq != 6 {
 		t.Fatalf("target = %+v, want 30 bytes stored, 20 left out and NextSeq = 6", got)
 	}
 }
@@ -103,13 +103,13 @@ func TestReportIsIdempotent(t *testing.T) {
 	// Nothing is accepted after a gap. Otherwise a repeat of this command would accept more than the original did.
 	c := &Report{Reports: []model.Report{outputReport(2), outputReport(1)}}
 	for range 2 {
-		if resp := h.apply(c).(ReportResult).Answers; resp[0].Next != 1 || resp[1].Next != 1 {
+		if resp := h.apply(c).(ReportResult).Answers; resp[0].NextSeq != 1 || resp[1].NextSeq != 1 {
 			t.Fatalf("responses = %+v, want Next = 1 for both", resp)
 		}
 	}
 	for range 2 { // every response reflects the state after all reports
 		resp := h.apply(&Report{Reports: []model.Report{outputReport(1), outputReport(2)}}).(ReportResult).Answers
-		if resp[0].Next != 3 || resp[1].Next != 3 {
+		if resp[0].NextSeq != 3 || resp[1].NextSeq != 3 {
 			t.Fatalf("responses = %+v, want Next = 3 for both", resp)
 		}
 	}
@@ -123,7 +123,7 @@ func TestReportIsIdempotent(t *testing.T) {
 		eventCount += boolToInt(e.Type == model.EventSoftTimeout)
 	}
 	h.report(ref, 1, resultUpdate(3, 0))
-	if got := h.target(ref); eventCount != 1 || got.Text != "look" || got.Stored != 2 {
+	if got := h.target(ref); eventCount != 1 || got.Text != "look" || got.StoredBytes != 2 {
 		t.Fatalf("got %d events, target = %+v; want 1 event, text \"look\" and 2 bytes stored", eventCount, got)
 	}
 }
@@ -163,14 +163,15 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 	h.markLost(ref)
 	first := h.run(ref.Run)
 	next := h.claim("j", t0+1)
-	if next.Run != ref.Run || h.jobStatus("j").Active != 0 {
+	if next.Run != ref.Run || h.jobStatus("j").ActiveRuns != 0 {
 		t.Fatalf("got %+v, want the same run and no active runs", next)
 	}
 
 	h.now += 10_000
 	for range 2 {
 		h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
-		if r := h.run(ref.Run); r.Backs != 1 || r.State != model.RunFailed || h.jobStatus("j").Active != 1 {
+		if r := h.run(ref.Run); r.ReconnectedTargets != 1 || r.State != model.RunFailed ||
+			h.jobStatus("j").ActiveRuns != 1 {
 			t.Fatalf("run = %+v, want it failed but active, with 1 reconnected machine", r)
 		}
 	}
@@ -185,15 +186,16 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 
 	resp := h.report(ref, 1, model.Update{Kind: model.UpdateResult, Seq: 1, Cause: model.EndKill})
 	got, r := h.target(ref), h.run(ref.Run)
-	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != model.RunKilled || r.Backs != 0 ||
-		r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
+	if resp.Kill || !got.AssumptionReplaced || got.Killing || got.Text != "" || r.State != model.RunKilled ||
+		r.ReconnectedTargets != 0 ||
+		r.EndedMillis != first.EndedMillis || h.jobStatus("j").ActiveRuns != 0 {
 		t.Fatalf("target = %+v, run = %+v; want the run killed and inactive, its end time unchanged", got, r)
 	}
 
 	var results, replacements, ends int
 	for _, e := range h.events() {
 		results += boolToInt(e.Type == model.EventMachineResult)
-		replacements += boolToInt(e.Type == model.EventMachineResult && e.Again)
+		replacements += boolToInt(e.Type == model.EventMachineResult && e.IsLateResult)
 		ends += boolToInt(e.Type == model.EventRunFinished)
 	}
 	if results != 2 || replacements != 1 || ends != 1 {
@@ -216,7 +218,7 @@ func TestNotStartedTargetIsNeverGranted(t *testing.T) {
 			t.Fatalf("target in state %s was granted or allowed to report a start", state)
 		}
 		mustReject(t, h.apply(&Kill{Run: r.Num}), model.CodeConflict)
-		if got := h.target(targetRef(launch, 0)); got.State != state || got.Presumed || got.Code != state.Code() {
+		if got := h.target(targetRef(launch, 0)); got.State != state || got.Assumed || got.Code != state.Code() {
 			t.Fatalf("target = %+v, want its confirmed state and code unchanged", got)
 		}
 	}
@@ -231,8 +233,8 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		name    string
 		corrupt func(*model.GrantRequest)
 	}{
-		{"another machine", func(request *model.GrantRequest) { request.Sight.Machine = "n" }},
-		{"another launch", func(request *model.GrantRequest) { request.Sight.Launch++ }},
+		{"another machine", func(request *model.GrantRequest) { request.Wrapper.Machine = "n" }},
+		{"another launch", func(request *model.GrantRequest) { request.Wrapper.Launch++ }},
 		{"another run", func(request *model.GrantRequest) { request.Ref.Run++ }},
 		{"no such target", func(request *model.GrantRequest) { request.Ref.Target = 2 }},
 	}
@@ -241,12 +243,12 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			request := newGrantRequest(launch, 0, 1)
 			test.corrupt(&request)
-			if got := h.apply(&StartTarget{Ask: request}).(GrantResult); got.Granted || got.Refusal == "" {
+			if got := h.apply(&StartTarget{Request: request}).(GrantResult); got.Granted || got.Refusal == "" {
 				t.Errorf("StartTarget = %+v, want a refusal", got)
 			}
 
 			got, ok := h.apply(&RefuseLock{
-				Refusal: model.LockRefusal{Sight: request.Sight, Ref: request.Ref},
+				Refusal: model.LockRefusal{Wrapper: request.Wrapper, Ref: request.Ref},
 			}).(GrantResult)
 			if !ok || got.Refusal == "" {
 				t.Error("a mismatched RefuseLock was accepted")
@@ -256,20 +258,20 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 
 	lock := &RefuseLock{
 		Refusal: model.LockRefusal{
-			Sight: newGrantRequest(launch, 1, 1).Sight, Ref: targetRef(launch, 1), Text: "held",
+			Wrapper: newGrantRequest(launch, 1, 1).Wrapper, Ref: targetRef(launch, 1), Text: "held",
 		},
 	}
 	h.apply(lock)
-	if got := h.target(targetRef(launch, 1)); got.State != model.NotStarted || got.Presumed || got.Text != "held" {
+	if got := h.target(targetRef(launch, 1)); got.State != model.NotStarted || got.Assumed || got.Text != "held" {
 		t.Errorf("target = %+v, want it confirmed not started with text \"held\"", got)
 	}
 
 	h.requestGrant(launch, 0, 1)
 	lock.Refusal.Ref = targetRef(launch, 0)
-	lock.Refusal.Sight.Machine = "m"
-	lock.Refusal.Sight.BootID = "another"
+	lock.Refusal.Wrapper.Machine = "m"
+	lock.Refusal.Wrapper.BootID = "another"
 	h.apply(lock)
-	if got := h.target(targetRef(launch, 0)); got.State != model.Granted || !got.TwoHosts {
+	if got := h.target(targetRef(launch, 0)); got.State != model.Granted || !got.HasDuplicateHost {
 		t.Errorf("target = %+v, want it still granted after RefuseLock and marked as two hosts", got)
 	}
 }
@@ -283,7 +285,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	lost := h.target(ref)
 
 	countReconnected := func() (n int) {
-		h.store.View().Backs(func(r *model.Run) bool { n += r.Backs; return true })
+		h.store.View().ReconnectedRuns(func(r *model.Run) bool { n += r.ReconnectedTargets; return true })
 		return n
 	}
 
@@ -294,24 +296,24 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	for range 2 {
 		h.now += 1000
 		h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
-		if got := h.target(ref); !got.Back || countReconnected() != 1 || h.jobStatus("j").Active != 1 {
+		if got := h.target(ref); !got.Reconnected || countReconnected() != 1 || h.jobStatus("j").ActiveRuns != 1 {
 			t.Fatalf("target = %+v, %d reconnected, %d active; want it reconnected, 1 and 1",
-				got, countReconnected(), h.jobStatus("j").Active)
+				got, countReconnected(), h.jobStatus("j").ActiveRuns)
 		}
 
 		events := len(h.events())
 		for _, from := range []model.TargetState{model.Started, model.OK} {
 			h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []model.TargetEnd{{From: from, State: from}}})
 		}
-		if !h.target(ref).Back {
+		if !h.target(ref).Reconnected {
 			t.Fatal("EndTargets from another state cleared the reconnected flag")
 		}
 		for range 2 {
 			h.applyAsLeader(silent)
-			if got := h.target(ref); got != lost || countReconnected() != 0 || h.jobStatus("j").Active != 0 ||
-				h.run(ref.Run).Backs != 0 {
+			if got := h.target(ref); got != lost || countReconnected() != 0 || h.jobStatus("j").ActiveRuns != 0 ||
+				h.run(ref.Run).ReconnectedTargets != 0 {
 				t.Fatalf("target = %+v, want %+v; %d reconnected and %d active, want 0 and 0",
-					got, lost, countReconnected(), h.jobStatus("j").Active)
+					got, lost, countReconnected(), h.jobStatus("j").ActiveRuns)
 			}
 		}
 		if len(h.events()) != events {
@@ -320,7 +322,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	}
 
 	h.report(ref, 1, resultUpdate(1, 0))
-	if got := h.target(ref); got.State != model.OK || !got.Replaced || got.Back ||
+	if got := h.target(ref); got.State != model.OK || !got.AssumptionReplaced || got.Reconnected ||
 		h.run(ref.Run).State != model.RunOK {
 		t.Fatalf("target = %+v, want it replaced by ok and the run ok", got)
 	}
@@ -337,9 +339,10 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	h.markLost(targetRef(launch, 0))
 	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 	h.report(targetRef(launch, 1), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != model.RunFailed || got.Backs != 1 || h.jobStatus("j").Active != 1 {
+	if got := h.run(r.Num); got.State != model.RunFailed || got.ReconnectedTargets != 1 ||
+		h.jobStatus("j").ActiveRuns != 1 {
 		t.Fatalf("run = %+v, %d active; want it failed but active, with 1 reconnected machine",
-			got, h.jobStatus("j").Active)
+			got, h.jobStatus("j").ActiveRuns)
 	}
 
 	h.now += 2000
@@ -349,7 +352,7 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	}
 
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != model.RunOK || h.jobStatus("j").Active != 0 {
+	if got := h.run(r.Num); got.State != model.RunOK || h.jobStatus("j").ActiveRuns != 0 {
 		t.Fatalf("run = %+v, want it ok and no longer active", got)
 	}
 }

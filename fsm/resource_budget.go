@@ -68,13 +68,13 @@ func (s *state) freeResourceSlots(resource, machine string) int {
 	if !ok {
 		return unlimitedSlots
 	}
-	limitIsPerMachine := limit.Each
+	limitIsPerMachine := limit.PerMachine
 	slotIsPerMachine := machine != fleetWide
 	if limitIsPerMachine != slotIsPerMachine {
 		return unlimitedSlots
 	}
 
-	totalSlots := limit.Most
+	totalSlots := limit.Slots
 	inUse, _ := s.usage.inUse.Get(slotUsageKey(resource, machine))
 	return max(totalSlots-inUse, 0)
 }
@@ -105,7 +105,7 @@ func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	slotIsPerMachine := machine != fleetWide
 	usesBothKinds := slices.ContainsFunc(s.resourcesOf(r), func(resource string) bool {
 		limit, ok := s.revision.Settings.Resources[resource]
-		limitIsPerMachine := limit.Each
+		limitIsPerMachine := limit.PerMachine
 		return ok && limitIsPerMachine != slotIsPerMachine
 	})
 

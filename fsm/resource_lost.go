@@ -76,7 +76,7 @@ func (b *resourceSlotBudget) describeLostSlot(machine string) string {
 				name := holder.targetAt(i).machineName()
 				key := slotUsageKey(resource, name)
 				held[key]++
-				if held[key] >= b.s.revision.Settings.Resources[resource].Most {
+				if held[key] >= b.s.revision.Settings.Resources[resource].Slots {
 					b.lostSlots[name] = "a slot of " + resource + " is " + describeLostHold(holder, name)
 				}
 			}

@@ -12,7 +12,7 @@ import (
 // newLostHolder returns a lost target of the job "holder", and a run of the job "j" that needs the same slot.
 func newLostHolder(t *testing.T, timeout time.Duration) (h *harness, lost model.TargetRef, waiting uint64) {
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
+	settings.Resources = map[string]model.Resource{"db": {Slots: 1}}
 	holder, j := testJob("holder"), testJob("j")
 	holder.Uses = []string{"db"}
 	holder.Timeout = timeout
@@ -27,7 +27,7 @@ func newLostHolder(t *testing.T, timeout time.Duration) (h *harness, lost model.
 // retainIfDue proposes a round of retention if the leader would.
 func (h *harness) retainIfDue(isClockSuspect bool) {
 	h.t.Helper()
-	if h.store.View().RetentionDue(h.now, &Retain{Doubt: isClockSuspect}) {
+	if h.store.View().RetentionDue(h.now, &Retain{ClockUntrusted: isClockSuspect}) {
 		h.checkRetention(isClockSuspect)
 	}
 }
@@ -55,7 +55,7 @@ func TestLostMachineKeepsSlotUntilCommandIsOver(t *testing.T) {
 			h.assertNextLaunch(waiting)
 			checkEqualsReloadedState(t, h.store.state)
 			var isWoken bool
-			h.store.opts.Changed = func(change Change) {
+			h.store.opts.OnChange = func(change Change) {
 				for _, num := range change.Runs {
 					isWoken = isWoken || num == waiting
 				}
@@ -75,7 +75,7 @@ func TestLostMachineKeepsSlotWhenItReturnsAndFallsSilentAgain(t *testing.T) {
 	h, lost, waiting := newLostHolder(t, time.Hour)
 
 	h.report(lost, 1, model.Update{Kind: model.UpdateStarted})
-	if use := h.store.View().Resources()[0]; !h.target(lost).Back || use.Used != 1 {
+	if use := h.store.View().Resources()[0]; !h.target(lost).Reconnected || use.Used != 1 {
 		t.Fatalf("usage = %+v, want one slot for the machine that is back", use)
 	}
 	h.markLost(lost)
@@ -95,7 +95,7 @@ func TestSuspectClockFreesNoSlot(t *testing.T) {
 func TestWaitingRunNamesLostHolder(t *testing.T) {
 	h, lost, waiting := newLostHolder(t, 0)
 
-	got := h.store.View().WaitsFor(waiting)
+	got := h.store.View().WaitReason(waiting)
 
 	if want := "spctl kill " + h.run(lost.Run).ID + " -m m1"; !strings.Contains(got, want) {
 		t.Errorf("WaitsFor = %q, want it to contain %q", got, want)
@@ -109,7 +109,7 @@ func TestLostHolderIsKeptAndCheckedForRebootAtAnyAge(t *testing.T) {
 	h.apply(&Retain{})
 
 	var checked []uint64
-	h.store.View().Doubtful(h.now-1000, func(r *model.Run) bool {
+	h.store.View().RunsWithAssumedResults(h.now-1000, func(r *model.Run) bool {
 		checked = append(checked, r.Num)
 		return true
 	})
@@ -142,7 +142,7 @@ func TestRunThatWaitsForMachineEndsWhenItIsLost(t *testing.T) {
 
 	h.endTargets(holder, asLost)
 
-	if !h.store.View().FindsPlace(run) || h.launchNext(run) != nil || h.run(run).State != model.RunFailed {
+	if !h.store.View().HasFreeSlot(run) || h.launchNext(run) != nil || h.run(run).State != model.RunFailed {
 		t.Errorf("the run is %s, want it failed without a launch", h.run(run).State)
 	}
 }

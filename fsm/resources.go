@@ -40,7 +40,7 @@ func slotUsageKey(resource, machine string) string { return resource + "\x00" + 
 
 // isPerMachineResource reports whether each machine has its own slots of the resource.
 func (s *state) isPerMachineResource(resource string) bool {
-	return s.revision.Settings.Resources[resource].Each
+	return s.revision.Settings.Resources[resource].PerMachine
 }
 
 // holdsResourceSlots reports whether the target occupies resource slots, because its command may be running or about to
@@ -53,7 +53,7 @@ func (t *target) holdsResourceSlots() bool {
 // numTargetsHoldingSlots returns how many of the run's targets hold resource slots.
 func (r *run) numTargetsHoldingSlots() int {
 	inProgress := r.Counts[model.Launched] + r.Counts[model.Granted] + r.Counts[model.Started]
-	reconnected := r.Backs // lost machines that came back with the command still running
+	reconnected := r.ReconnectedTargets // lost machines that came back with the command still running
 	return int(inProgress) + reconnected + len(r.LostHolders)
 }
 

@@ -35,7 +35,7 @@ func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
 		rnd:         rand.New(rand.NewPCG(seed, 7)),
 		changedRuns: make(map[uint64]bool),
 	}
-	ld.store = New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(ch Change) {
+	ld.store = New(Options{FS: crashfs.New(1), Dir: "/d", OnChange: func(ch Change) {
 		for _, num := range ch.Runs {
 			ld.changedRuns[num] = true
 		}
@@ -51,7 +51,7 @@ func (ld *fakeLeader) driveChangedRun() {
 	delete(ld.changedRuns, num)
 	splay := ld.run(num).Splay
 	isDue := splay != nil && splay.NextMillis != 0 && splay.NextMillis <= ld.now
-	if !ld.store.View().FindsPlace(num) && !(isDue && ld.run(num).Counts[model.Launched] == 0) {
+	if !ld.store.View().HasFreeSlot(num) && !(isDue && ld.run(num).Counts[model.Launched] == 0) {
 		return
 	}
 	result, ok := ld.applyAsLeader(&LaunchBatch{Run: num, Batch: len(ld.run(num).Batches)}).(BatchLaunched)
@@ -66,7 +66,7 @@ func (ld *fakeLeader) driveChangedRun() {
 // awaitSplay advances the clock to the end of the next splay delay, if there is one, and wakes that run.
 func (ld *fakeLeader) awaitSplay() {
 	var next *model.Run
-	ld.store.View().Unfinished(func(r *model.Run) bool {
+	ld.store.View().UnfinishedRuns(func(r *model.Run) bool {
 		if r.Splay != nil && r.Splay.NextMillis != 0 && (next == nil || r.Splay.NextMillis < next.Splay.NextMillis) {
 			next = r
 		}
@@ -109,13 +109,13 @@ func (ld *fakeLeader) advanceTarget() {
 
 // Every waiting run eventually gets its resource slots, and no limit is exceeded, regardless of the order of events.
 func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
-	limits := map[string]model.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
+	limits := map[string]model.Resource{"db": {Slots: 3}, "licence": {Slots: 1}, "disk": {Slots: 1, PerMachine: true}}
 	for seed := range testenv.Seeds(150, 1000) {
 		ld := newFakeLeader(t, seed, NewestRules())
 		settings := model.DefaultSettings()
 		settings.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
-			settings.Resources[model.AllJobsResource] = model.Resource{Most: 4}
+			settings.Resources[model.AllJobsResource] = model.Resource{Slots: 4}
 		}
 		var jobs []*model.Job
 		for i := range 8 {
@@ -147,7 +147,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			}
 			// Runs on named machines have conflicting orders.
 			ld.rnd.Shuffle(len(machines), func(a, b int) { machines[a], machines[b] = machines[b], machines[a] })
-			request := model.StartRequest{Job: j.Name, Key: j.Name, Machines: machines}
+			request := model.StartRequest{Job: j.Name, IdempotencyKey: j.Name, Machines: machines}
 			ld.resolveTo(ld.apply(&StartRun{Request: request}).(RunStarted).Run, machines...)
 		}
 
@@ -168,12 +168,12 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			for name, limit := range settings.Resources {
 				for i := range 6 {
 					machine := fmt.Sprint("m", i)
-					if !limit.Each {
+					if !limit.PerMachine {
 						machine = ""
 					}
-					if n, _ := ld.store.state.usage.inUse.Get(slotUsageKey(name, machine)); n > limit.Most {
+					if n, _ := ld.store.state.usage.inUse.Get(slotUsageKey(name, machine)); n > limit.Slots {
 						t.Fatalf("seed %d: %d slots of %s are held on %q, want at most %d",
-							seed, n, name, machine, limit.Most)
+							seed, n, name, machine, limit.Slots)
 					}
 				}
 			}
@@ -190,7 +190,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	ld := newFakeLeader(t, 1, NewestRules())
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"db": {Most: 2}}
+	settings.Resources = map[string]model.Resource{"db": {Slots: 2}}
 	big, small := testJob("big"), testJob("small")
 	big.Uses, small.Uses = []string{"db"}, []string{"db"}
 	ld.configure(settings, big, small)
@@ -198,25 +198,25 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	ld.now += 1000
 	first := ld.claim("big", t0+1).Run
 	mustAccept(t,
-		ld.applyAsLeader(&SetTargets{Run: first, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
+		ld.applyAsLeader(&SetTargets{Run: first, ListID: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
 	launch := ld.applyAsLeader(&LaunchBatch{Run: first}).(BatchLaunched).Launch
 	second := ld.claim("small", t0+1).Run
-	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
-	if len(launch.Targets) != 2 || ld.store.View().FindsPlace(second) {
+	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: second, ListID: "1", Last: true, Machines: []string{"a"}}))
+	if len(launch.Targets) != 2 || ld.store.View().HasFreeSlot(second) {
 		t.Fatalf("launched %d machines, want 2 and no slot left for the second run", len(launch.Targets))
 	}
 
 	ld.requestGrant(launch, 0, 1)
 	ld.requestGrant(launch, 1, 1)
 	ld.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if !ld.store.View().FindsPlace(second) || ld.store.View().FindsPlace(first) {
+	if !ld.store.View().HasFreeSlot(second) || ld.store.View().HasFreeSlot(first) {
 		t.Error("the free slot did not go to the run with the fewest slots")
 	}
 
-	settings.Resources = map[string]model.Resource{"db": {Most: 4}}
+	settings.Resources = map[string]model.Resource{"db": {Slots: 4}}
 	clear(ld.changedRuns)
 	ld.configure(settings, big, small)
-	if !ld.changedRuns[first] || !ld.changedRuns[second] || !ld.store.View().FindsPlace(first) {
+	if !ld.changedRuns[first] || !ld.changedRuns[second] || !ld.store.View().HasFreeSlot(first) {
 		t.Error("raising the limit did not wake both runs and free a slot")
 	}
 }
@@ -225,7 +225,7 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
 	ld := newFakeLeader(t, 1, NewestRules())
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"disk": {Most: 1, Each: true}}
+	settings.Resources = map[string]model.Resource{"disk": {Slots: 1, PerMachine: true}}
 	holder, older, newer := testJob("holder"), testJob("older"), testJob("newer")
 	for _, j := range []*model.Job{holder, older, newer} {
 		j.Uses = []string{"disk"}
@@ -234,7 +234,7 @@ func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
 	ld.now += 1000
 	start := func(job string, machines ...string) uint64 {
 		num := ld.claim(job, t0+1).Run
-		mustAccept(t, ld.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines}))
+		mustAccept(t, ld.applyAsLeader(&SetTargets{Run: num, ListID: "1", Last: true, Machines: machines}))
 		return num
 	}
 	mustAccept(t, ld.applyAsLeader(&LaunchBatch{Run: start("holder", "a")}))
@@ -260,13 +260,13 @@ func (q *countingQueues) Ascend(from resourceQueueEntry, yield func(resourceQueu
 	})
 }
 
-// FindsPlace reads as many queue entries with 100 waiting runs as with 10.
+// HasFreeSlot reads as many queue entries with 100 waiting runs as with 10.
 func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 	cost := func(runs int) int {
 		h := newHarness(t)
 		h.skipChecks = true
 		settings := model.DefaultSettings()
-		settings.Resources = map[string]model.Resource{"db": {Most: 3}}
+		settings.Resources = map[string]model.Resource{"db": {Slots: 3}}
 		var jobs []*model.Job
 		for i := range runs {
 			j := testJob(fmt.Sprintf("j%04d", i))
@@ -279,7 +279,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 		var last uint64
 		for i, j := range jobs {
 			last = h.claim(j.Name, t0+1).Run
-			mustAccept(t, h.applyAsLeader(&SetTargets{Run: last, Attempt: "1", Last: true, Machines: []string{"m"}}))
+			mustAccept(t, h.applyAsLeader(&SetTargets{Run: last, ListID: "1", Last: true, Machines: []string{"m"}}))
 			if i < 3 {
 				h.applyAsLeader(&LaunchBatch{Run: last})
 			}
@@ -288,7 +288,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 		v := h.store.View()
 		queues := &countingQueues{orderedSet: v.s.usage.queues}
 		v.s.usage.queues = queues
-		v.FindsPlace(last)
+		v.HasFreeSlot(last)
 		v.s.usage.queues = queues.orderedSet
 		return queues.reads
 	}

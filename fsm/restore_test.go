@@ -32,7 +32,7 @@ func (h *harness) takeBackup(withOutput bool) []RestorePart {
 func backupParts(t testingT, store *Store, withOutput bool) (parts []RestorePart) {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := store.WriteBackup(&b, backup.Metadata{Output: withOutput}); err != nil {
+	if _, err := store.WriteBackup(&b, backup.Metadata{WithOutput: withOutput}); err != nil {
 		t.Fatalf("save: %v", err)
 	}
 	_, totals, err := backup.Read(&b, func(k backup.PartKind, body []byte) error {
@@ -103,7 +103,7 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	if !ok || got.Epoch != 2 || got.Ended != 2 || got.LeftOut != 0 || got.Index != h.index {
 		t.Fatalf("Restore = %+v, want epoch 2, 2 ended, none left out and the current index", got)
 	}
-	if h.store.Worked() == 0 {
+	if h.store.Progress() == 0 {
 		t.Error("Worked() = 0, so a large restore would look like a stalled disk")
 	}
 
@@ -118,11 +118,11 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	}
 	for i := range uint32(2) {
 		tgt := h.target(model.TargetRef{Run: running.Run, Target: i})
-		if tgt.State != model.Lost || tgt.Code != 253 || !tgt.Presumed || tgt.Text != "restored" {
+		if tgt.State != model.Lost || tgt.Code != 253 || !tgt.Assumed || tgt.Text != "restored" {
 			t.Errorf("target %d = %+v, want it assumed lost with code 253 and text \"restored\"", i, tgt)
 		}
 	}
-	if tgt := h.target(finished); tgt.State != model.OK || tgt.Presumed {
+	if tgt := h.target(finished); tgt.State != model.OK || tgt.Assumed {
 		t.Errorf("finished target = %+v, want it confirmed ok", tgt)
 	}
 	if a, b := h.readOutput(finished), h.readOutput(running); a != "all of a" || b != "b's beginning, " {
@@ -133,8 +133,8 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	}
 
 	status, _ := v.Job("a")
-	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != model.ClaimDecided {
-		t.Errorf("mark = %d, want the restore time, with earlier ticks already decided", status.Mark)
+	if status.DecidedThrough != h.now/1000 || h.claim("a", t0+1801).Outcome != model.ClaimAlreadyDecided {
+		t.Errorf("mark = %d, want the restore time, with earlier ticks already decided", status.DecidedThrough)
 	}
 
 	if res := h.claim("a", h.now/1000+1); res.Outcome == model.ClaimRun {
@@ -154,7 +154,7 @@ func TestRestoreDoesNotCountFailureTwice(t *testing.T) {
 		if isRules5 {
 			want = 1
 		}
-		if got := h.jobStatus("j").Failures; got != want {
+		if got := h.jobStatus("j").FailureStreak; got != want {
 			t.Errorf("%d failures in a row, want %d", got, want)
 		}
 	})
@@ -165,18 +165,18 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 	for _, withOutput := range []bool{true, false} {
 		h, parts, _, running := newHarnessWithBackup(t, withOutput)
 		h.restore("r1", parts)
-		if resp := h.report(running, 2, outputUpdate(3, "end")); resp.Next != 2 || resp.Refused != "" {
+		if resp := h.report(running, 2, outputUpdate(3, "end")); resp.NextSeq != 2 || resp.Refused != "" {
 			t.Fatalf("response = %+v, want Next = 2 and no refusal", resp)
 		}
 
-		skip := model.Update{Kind: model.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
-		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 ||
+		skip := model.Update{Kind: model.UpdateSkip, Seq: 2, SeqSpan: 1, SkippedBytes: 8}
+		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.NextSeq != 5 ||
 			!resp.Done {
 			t.Fatalf("response = %+v, want Next = 5 and Done", resp)
 		}
 
 		tgt := h.target(running)
-		if tgt.State != model.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
+		if tgt.State != model.Failed || tgt.Code != 7 || !tgt.AssumptionReplaced || tgt.Assumed {
 			t.Errorf("target = %+v, want the assumed result replaced by a failure with code 7", tgt)
 		}
 
@@ -184,9 +184,10 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 		if !withOutput {
 			want, truncated = "end", 8+15
 		}
-		if got := h.readOutput(running); got != want || tgt.LeftOut != truncated || tgt.Stored != uint64(len(want)) {
+		if got := h.readOutput(running); got != want || tgt.LeftOutBytes != truncated ||
+			tgt.StoredBytes != uint64(len(want)) {
 			t.Errorf("with output %t: unexpected output %q or counts (%d left out, %d stored)",
-				withOutput, got, tgt.LeftOut, tgt.Stored)
+				withOutput, got, tgt.LeftOutBytes, tgt.StoredBytes)
 		}
 	}
 }
@@ -200,7 +201,7 @@ func TestRestoreWithoutOutputKeepsExistingOutput(t *testing.T) {
 		t.Errorf("Restore = %+v, outputs %q, %q; want 15 left out and only the finished output",
 			got, h.readOutput(finished), h.readOutput(running))
 	}
-	if tgt := h.target(running); tgt.Stored != 0 || tgt.LeftOut != 15 {
+	if tgt := h.target(running); tgt.StoredBytes != 0 || tgt.LeftOutBytes != 15 {
 		t.Errorf("running target = %+v, want 0 bytes stored and 15 left out", tgt)
 	}
 }
@@ -302,7 +303,7 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		p.ID = "foreign"
 		mustAccept(t, h.apply(&p))
 	}
-	got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), Foreign: true}).(Restored)
+	got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), AllowOtherCluster: true}).(Restored)
 	if !ok || h.store.View().ClusterID() != "cluster-1" {
 		t.Errorf("Restore = %+v, cluster ID = %s; want success and cluster-1", got, h.store.View().ClusterID())
 	}

@@ -14,13 +14,13 @@ import (
 func (h *harness) advanceTime(d time.Duration) {
 	for end := h.now + d.Milliseconds(); h.now < end; {
 		h.now = min(h.now+maxRetentionClockStepMillis, end)
-		h.apply(&Retain{Round: h.store.View().NextRetentionNumber()})
+		h.apply(&Retain{Round: h.store.View().NextRetentionRound()})
 	}
 }
 
 // storedHistory returns the number of runs and the bytes of their output.
 func (h *harness) storedHistory() DeletionEstimate {
-	return DeletionEstimate{Runs: len(h.keptRuns()), Output: h.store.View().OutputBytes()}
+	return DeletionEstimate{Runs: len(h.keptRuns()), OutputBytes: h.store.View().OutputBytes()}
 }
 
 var limitReductions = map[string]func(*model.Settings){
@@ -51,9 +51,9 @@ func TestLoweredLimitDeletesEstimatedAmountAfterDelay(t *testing.T) {
 			}
 			h.advanceTime(time.Minute)
 			after := h.storedHistory()
-			runs, output := before.Runs-after.Runs, before.Output-after.Output
-			estimateError := max(output-estimate.Output, estimate.Output-output)
-			if output == 0 || runs != estimate.Runs || estimateError > before.Output/10 {
+			runs, output := before.Runs-after.Runs, before.OutputBytes-after.OutputBytes
+			estimateError := max(output-estimate.OutputBytes, estimate.OutputBytes-output)
+			if output == 0 || runs != estimate.Runs || estimateError > before.OutputBytes/10 {
 				t.Errorf("%s: deleted %d runs and %d bytes, want about the estimate %+v", name, runs, output, estimate)
 			}
 		})
@@ -120,7 +120,7 @@ func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 		h.runToEnd("j", 0)
 		h.apply(&Retain{})
 		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 100 }), testJob("j"))
-		if got := h.store.View().DroppedEarly(); got != uint64(boolToInt(!isRules5)) {
+		if got := h.store.View().RunsDeletedEarly(); got != uint64(boolToInt(!isRules5)) {
 			t.Errorf("DroppedEarly() = %d, want 0 under Rules5 and 1 before", got)
 		}
 	})
@@ -166,7 +166,7 @@ func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
 		h.fillHistory()
 		active := h.store.View().Revision()
 		mustAccept(t, h.applyAsLeader(&ApplyConfig{
-			ID: "new", Last: true, From: active.Number, Pushed: pushed,
+			ID: "new", Last: true, BaseRevision: active.Number, Pushed: pushed,
 			Jobs: active.Jobs, Settings: must(json.Marshal(keepRuns(7))),
 		}))
 		var chunks [][]byte
@@ -176,7 +176,7 @@ func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
 			}
 		}
 		got, err := PreviewBackup(chunks, keepRuns(2), h.now)
-		if err != nil || got.Pushed != pushed || got.Deletes.Runs != wantDeleted {
+		if err != nil || got.ConfigPushed != pushed || got.Deletes.Runs != wantDeleted {
 			t.Errorf("pushed %t: got %+v, %v; want %d runs deleted", pushed, got, err, wantDeleted)
 		}
 	}

@@ -8,25 +8,25 @@ type DiskLimit struct {
 	// Node names the node whose small disk keeps the limit below output_total. It is set only if that causes output to
 	// be deleted.
 	Node string `cbor:"2,keyasint,omitempty"`
-	// Allows is how many bytes fit on the disk of Node. It is set only if the stored output already exceeds that. The
-	// limit in effect is then not lowered any further.
-	Allows int64 `cbor:"3,keyasint,omitempty"`
-	// LowerTo is a lower limit that is not in effect yet. It is set when the stored output no longer fits on the disks
-	// of most nodes, and takes effect after history_delay.
-	LowerTo int64 `cbor:"4,keyasint,omitempty"`
-	// SinceMillis is when the delay for LowerTo began.
-	SinceMillis int64 `cbor:"5,keyasint,omitempty"`
+	// NodeCapacityBytes is how many bytes fit on the disk of Node. It is set only if the stored output already exceeds
+	// that. The limit in effect is then not lowered any further.
+	NodeCapacityBytes int64 `cbor:"3,keyasint,omitempty"`
+	// PendingBytes is a lower limit that is not in effect yet. It is set when the stored output no longer fits on the
+	// disks of most nodes, and takes effect after history_delay.
+	PendingBytes int64 `cbor:"4,keyasint,omitempty"`
+	// PendingSinceMillis is when the delay for PendingBytes began.
+	PendingSinceMillis int64 `cbor:"5,keyasint,omitempty"`
 }
 
 // differsSignificantlyFrom reports whether d differs enough from other to justify a log entry. Small differences are
 // ignored, because free disk space changes constantly.
 func (d DiskLimit) differsSignificantlyFrom(other DiskLimit) bool {
-	if d.Node != other.Node || d.SinceMillis != other.SinceMillis {
+	if d.Node != other.Node || d.PendingSinceMillis != other.PendingSinceMillis {
 		return true
 	}
 	return differByOverTenPercent(d.Bytes, other.Bytes) ||
-		differByOverTenPercent(d.Allows, other.Allows) ||
-		differByOverTenPercent(d.LowerTo, other.LowerTo)
+		differByOverTenPercent(d.NodeCapacityBytes, other.NodeCapacityBytes) ||
+		differByOverTenPercent(d.PendingBytes, other.PendingBytes)
 }
 
 func differByOverTenPercent(a, b int64) bool {

@@ -16,8 +16,8 @@ const maxSamples = 2000
 
 // DeletionEstimate is an estimate of how much history a set of limits would delete.
 type DeletionEstimate struct {
-	Runs   int
-	Output int64 // bytes
+	Runs        int
+	OutputBytes int64
 }
 
 // EstimateDeletion estimates how much additional history would be deleted at nowMillis if newSettings replaced the
@@ -30,8 +30,8 @@ func (v *View) EstimateDeletion(newSettings model.Settings, nowMillis int64) Del
 	proposed := v.s.estimateExcessHistory(limits, nowMillis)
 	current := v.s.estimateExcessHistory(v.s.activeLimits, nowMillis)
 	return DeletionEstimate{
-		Runs:   max(proposed.Runs-current.Runs, 0),
-		Output: max(proposed.Output-current.Output, 0),
+		Runs:        max(proposed.Runs-current.Runs, 0),
+		OutputBytes: max(proposed.OutputBytes-current.OutputBytes, 0),
 	}
 }
 
@@ -42,7 +42,7 @@ func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (
 	targetsLeft := s.targetCount + s.emptyRuns
 	countAsDeleted := func(sample weightedRunSample) {
 		excess.Runs += sample.count
-		excess.Output += int64(sample.count) * sample.output
+		excess.OutputBytes += int64(sample.count) * sample.output
 		targetsLeft -= sample.count * sample.targets
 	}
 
@@ -73,7 +73,7 @@ func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (
 
 	// Apply the limit on output, unless it depends on the size of the disks.
 	if !limits.ByDisk {
-		excess.Output = max(excess.Output, int64(s.outputBytes)-limits.Output)
+		excess.OutputBytes = max(excess.OutputBytes, int64(s.outputBytes)-limits.Output)
 	}
 	return excess
 }

@@ -35,7 +35,8 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 	for _, num := range runs {
 		ref := model.TargetRef{Run: num}
 		_, stored := h.store.Output().Stat(outputKeyOf(ref))
-		if t := h.target(ref); stored != (t.Stored > 0) || (!stored && (t.LeftOut == 0 || !h.run(num).OutputDropped)) {
+		if t := h.target(ref); stored != (t.StoredBytes > 0) ||
+			(!stored && (t.LeftOutBytes == 0 || !h.run(num).OutputDropped)) {
 			h.t.Fatalf("run %d: output stored = %t, inconsistent with its target %+v", num, stored, t)
 		}
 		if stored {

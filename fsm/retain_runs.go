@@ -144,12 +144,12 @@ func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 // examined. If the job is already within the limit, it removes the job from overfullJobs.
 func (rt *retentionRound) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
-	if !ok || len(j.Runs) <= rt.s.limits.Runs {
+	if !ok || len(j.Runs) <= rt.s.limits.RunsPerJob {
 		rt.s.overfullJobs.Delete(name)
 		return nil, 1 // looking at the job counts as one scan
 	}
 
-	excess := len(j.Runs) - rt.s.limits.Runs
+	excess := len(j.Runs) - rt.s.limits.RunsPerJob
 	for _, num := range j.Runs {
 		r, ok := rt.s.runs.Get(num)
 		scanned++

@@ -130,7 +130,7 @@ func TestFutureRunDoesNotBlockRetention(t *testing.T) {
 			h.now += 4 * 24 * hourMillis
 			futureRun := h.runToEnd("a", 0)
 			h.now = correctTime
-			h.applyAsLeader(&PullMarks{To: h.now / 1000})
+			h.applyAsLeader(&PullMarks{RewindToUnix: h.now / 1000})
 
 			for range 5 * 24 {
 				h.now += hourMillis - 1000
@@ -171,7 +171,7 @@ func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 		h.now += 1000
 		num := h.claim("a", h.now/1000).Run
 		h.applyAsLeader(&SetTargets{
-			Run: num, Attempt: "1", Last: true, Machines: []string{"up", "down", "silent"}, Down: []int{1},
+			Run: num, ListID: "1", Last: true, Machines: []string{"up", "down", "silent"}, DownIndexes: []int{1},
 		})
 		launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
 		h.requestGrant(launch, 0, 1)
@@ -208,9 +208,9 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 			res := h.apply(&Retain{}).(Retained)
 
 			if res.Runs != 5-len(test.kept) || res.Early != res.Runs ||
-				h.store.View().DroppedEarly() != uint64(res.Early) {
+				h.store.View().RunsDeletedEarly() != uint64(res.Early) {
 				t.Fatalf("Retain = %+v, DroppedEarly = %d; want the excess runs deleted and counted as early",
-					res, h.store.View().DroppedEarly())
+					res, h.store.View().RunsDeletedEarly())
 			}
 			h.assertKeptRuns(test.kept...)
 			if stat, ok := h.store.Output().Stat(outputKeyOf(model.TargetRef{Run: 2})); ok {
@@ -244,8 +244,8 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 	h.markLost(targetRef(launch, 0))
 	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 	futureRun := h.runToEnd("a", 0)
-	h.applyAsLeader(&PullMarks{To: h.now/1000 - 1})
-	killed := h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
+	h.applyAsLeader(&PullMarks{RewindToUnix: h.now/1000 - 1})
+	killed := h.apply(&StartRun{Request: model.StartRequest{Job: "a", IdempotencyKey: "k"}}).(RunStarted)
 	h.apply(&Kill{Run: killed.Run})
 	h.now += 48 * hourMillis
 	h.apply(&Retain{})
@@ -283,7 +283,7 @@ func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 		}
 	}
 	h.assertKeptRuns(2, 3, 4)
-	if h.store.View().NextRetentionNumber() != 2 {
+	if h.store.View().NextRetentionRound() != 2 {
 		t.Fatal("NextRetentionNumber() is not 2")
 	}
 
@@ -387,7 +387,7 @@ func TestViewKeepsDeletedRuns(t *testing.T) {
 // checkRetention applies numbered retention rounds until no work is left, as the leader does every few seconds.
 func (h *harness) checkRetention(clockSuspect bool) {
 	h.t.Helper()
-	for h.apply(&Retain{Round: h.store.View().NextRetentionNumber(), Doubt: clockSuspect}).(Retained).More {
+	for h.apply(&Retain{Round: h.store.View().NextRetentionRound(), ClockUntrusted: clockSuspect}).(Retained).More {
 	}
 }
 
@@ -397,7 +397,7 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 30 * 24 * time.Hour }), testJob("a"))
 
-	deploy := &StartRun{Request: model.StartRequest{Job: "a", Key: "deploy-7"}}
+	deploy := &StartRun{Request: model.StartRequest{Job: "a", IdempotencyKey: "deploy-7"}}
 	started := h.apply(deploy)
 	h.apply(&Kill{Run: 1})
 	h.runToEnd("a", 0)
@@ -472,13 +472,13 @@ func TestRetainDue(t *testing.T) {
 	h.configure(settings, testJob("j"))
 
 	isDue := func(after int64, clockSuspect bool) bool {
-		return h.store.View().RetentionDue(h.now+after, &Retain{Doubt: clockSuspect})
+		return h.store.View().RetentionDue(h.now+after, &Retain{ClockUntrusted: clockSuspect})
 	}
 	if !isDue(0, false) {
 		t.Error("the first round is not due")
 	}
 
-	h.apply(&Retain{Round: h.store.View().NextRetentionNumber()})
+	h.apply(&Retain{Round: h.store.View().NextRetentionRound()})
 	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) ||
 		isDue(maxRetentionClockStepMillis, true) ||
 		!isDue(-1, false) {
@@ -517,8 +517,8 @@ func TestRetainDue(t *testing.T) {
 	}
 
 	h.configure(settings, testJob("j"))
-	if small := (&Retain{Output: 1000}); !h.store.View().RetentionDue(h.now, small) ||
-		h.store.View().RetentionDue(h.now, &Retain{Output: 1 << 20}) {
+	if small := (&Retain{MaxOutputBytes: 1000}); !h.store.View().RetentionDue(h.now, small) ||
+		h.store.View().RetentionDue(h.now, &Retain{MaxOutputBytes: 1 << 20}) {
 		t.Error("retention is not due exactly when the output exceeds the disk-based limit")
 	}
 }
@@ -537,9 +537,9 @@ func TestSmallDiskLowersOutputTotal(t *testing.T) {
 			runs = append(runs, h.runToEnd("a", 0))
 		}
 		usedBytes := int64(h.store.View().s.outputBytes)
-		h.apply(&Retain{Output: 1 << 40})
+		h.apply(&Retain{MaxOutputBytes: 1 << 40})
 		h.assertKeptRuns(runs...)
-		h.apply(&Retain{Output: usedBytes / 2})
+		h.apply(&Retain{MaxOutputBytes: usedBytes / 2})
 		if withRules3 {
 			runs = runs[2:]
 		}

@@ -53,7 +53,7 @@ func (r *run) retryNumber() int {
 // mutableAttempt replaces r.Attempt with a copy that no view shares, and returns it. A run that has none yet is its own
 // first attempt.
 func (r *run) mutableAttempt() *model.Attempt {
-	attempt := model.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+	attempt := model.Attempt{First: r.ID, OriginalCoveredAll: len(r.Machines) == 0}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
@@ -77,7 +77,7 @@ func (a *applier) handleDueRetry(r *run) {
 	// The retry uses the job's current definition. It leaves out the machines on which a newer run is in progress.
 	def := a.s.definitionByDigest(j.Digest).job
 	a.s.reassignFailuresToNewerRuns(r, def)
-	retryLostMachines := def.Retry.Lost
+	retryLostMachines := def.Retry.IncludesLost
 	machines, notRetried := a.s.partitionMachinesForRetry(r, retryLostMachines)
 
 	if reason := a.retryCancelReason(j, def, r, machines); reason != "" {
@@ -104,16 +104,16 @@ func (a *applier) createRetryRun(
 	retry.Partial = failed.Partial
 	a.s.inheritTriggeringRun(retry, failed)
 	retry.Attempt = &model.Attempt{
-		Number: failed.Attempt.Number + 1,
-		First:  failed.Attempt.First,
-		Whole:  failed.Attempt.Whole, // true if the first attempt was for all of the job's machines
-		Before: notRetried,
+		Number:             failed.Attempt.Number + 1,
+		First:              failed.Attempt.First,
+		OriginalCoveredAll: failed.Attempt.OriginalCoveredAll,
+		EarlierCounts:      notRetried,
 	}
 	if a.retryPicksNewMachines(def, failed) {
 		retry.Machines = nil
-		retry.Attempt.Instead = machines // the failed machines, which other machines may replace
+		retry.Attempt.ReplacedMachines = machines // the failed machines, which other machines may replace
 	}
-	retry.Key = fmt.Sprintf("retry %d of %s", retry.Attempt.Number, retry.Attempt.First)
+	retry.IdempotencyKey = fmt.Sprintf("retry %d of %s", retry.Attempt.Number, retry.Attempt.First)
 
 	// Link the failed run to its retry.
 	attempt := failed.mutableAttempt()
@@ -153,7 +153,7 @@ func (a *applier) retryCancelReason(j *job, def *model.Job, r *run, machines []s
 
 	// Newer runs may have taken over all the failures without fixing them yet. Clusters that haven't activated the
 	// rules version Rules5 don't hand failures over.
-	maxRetries, retryLostMachines := def.Retry.Times, def.Retry.Lost
+	maxRetries, retryLostMachines := def.Retry.Times, def.Retry.IncludesLost
 	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, retryLostMachines)
 	allTakenOver := anyRetryable && !anyLeftToRetry
 	if allTakenOver && a.s.rulesActive(prefersNewerRunsToRetries) {

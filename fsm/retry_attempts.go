@@ -9,16 +9,19 @@ import (
 // A failed run can be retried. The original run and its retries are called attempts, and are linked through
 // run.Attempt. Normally a retry runs on the machines that failed. A job with number_of_targets is different: any
 // matching machine can do its work, so its retry picks machines again. This file uses the earlier attempts to decide
-// which machines such a retry may pick. The retry's Attempt.Instead lists the failed machines that it may replace.
+// which machines such a retry may pick. The retry's Attempt.ReplacedMachines lists the failed machines that it may
+// replace.
 
 // mayRetryOnOtherMachines reports whether r is a retry that may use different machines in place of the failed ones.
-func (r *run) mayRetryOnOtherMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
+func (r *run) mayRetryOnOtherMachines() bool {
+	return r.Attempt != nil && len(r.Attempt.ReplacedMachines) > 0
+}
 
 // requestedMachines returns the machines that were explicitly requested for the run, if any. A retry may substitute
 // other machines for those that failed. In that case, the result lists the failed machines, not the substitutes.
 func (r *run) requestedMachines() []string {
 	if r.mayRetryOnOtherMachines() {
-		return r.Attempt.Instead
+		return r.Attempt.ReplacedMachines
 	}
 	return r.Machines
 }
@@ -30,7 +33,7 @@ func (a *applier) retryPicksNewMachines(def *model.Job, r *run) bool {
 	if !a.s.rulesActive(retriesOnOtherMachines) {
 		return false
 	}
-	return def.NumberOfTargets > 0 && r.Attempt.Whole // Whole is false if a user named the machines
+	return def.NumberOfTargets > 0 && r.Attempt.OriginalCoveredAll // Whole is false if a user named the machines
 }
 
 // eachAttempt calls yield for the original run and then for each retry, ending with the given run. If an attempt has
@@ -151,7 +154,7 @@ func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 	}
 
 	// Never exclude the failed machines that this retry was created for.
-	for _, machine := range retry.Attempt.Instead {
+	for _, machine := range retry.Attempt.ReplacedMachines {
 		delete(excluded, machine)
 	}
 	return excluded

@@ -11,7 +11,7 @@ import (
 // subsetJob returns a job that runs on only numberOfTargets of its matching machines, and is retried without delay.
 func subsetJob(numberOfTargets, retries int, retryLost bool) *model.Job {
 	j := testJob("j")
-	j.NumberOfTargets, j.Retry = numberOfTargets, model.Retry{Times: retries, Lost: retryLost}
+	j.NumberOfTargets, j.Retry = numberOfTargets, model.Retry{Times: retries, IncludesLost: retryLost}
 	return j
 }
 
@@ -26,11 +26,11 @@ func (h *harness) retryOnMatched(num uint64, matched ...string) (*model.Launch, 
 	if len(h.run(next).Machines) > 0 {
 		h.t.Fatalf("the retry is limited to %v, want no named machines", h.run(next).Machines)
 	}
-	setTargets := &SetTargets{Run: next, Attempt: "1", Last: true, Machines: matched}
+	setTargets := &SetTargets{Run: next, ListID: "1", Last: true, Machines: matched}
 	for i, name := range matched {
 		if strings.HasPrefix(name, "-") {
 			setTargets.Machines[i] = name[1:]
-			setTargets.Down = append(setTargets.Down, i)
+			setTargets.DownIndexes = append(setTargets.DownIndexes, i)
 		}
 	}
 	mustAccept(h.t, h.applyAsLeader(setTargets))
@@ -53,7 +53,7 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 	h.configure(model.DefaultSettings(), testJob("another"))
 	h.endTargets(launch, 1)
 	if got := h.run(launch.Run); got.State != model.RunFailed ||
-		got.Attempt.Dropped != "the job was removed" {
+		got.Attempt.DropReason != "the job was removed" {
 		t.Errorf("run is %s with attempt %+v, want failed and the retry dropped for removal", got.State, got.Attempt)
 	}
 }
@@ -173,7 +173,7 @@ func TestNoRetryReason(t *testing.T) {
 			}
 			got := ""
 			if a := h.run(r.Num).Attempt; a != nil {
-				got = a.Dropped
+				got = a.DropReason
 			}
 			if got != test.want {
 				t.Errorf("reason = %q, want %q", got, test.want)
@@ -189,7 +189,7 @@ func TestNoRetryReason(t *testing.T) {
 	next, launch := h.launchRetry(launch.Run)
 	h.endTargets(launch, 1)
 
-	if got := h.run(next.Num).Attempt.Dropped; got != "the retry limit is reached (once)" {
+	if got := h.run(next.Num).Attempt.DropReason; got != "the retry limit is reached (once)" {
 		t.Errorf("after the last retry: reason = %q, want the retry limit", got)
 	}
 }

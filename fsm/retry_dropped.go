@@ -7,7 +7,7 @@ import (
 )
 
 // recordNoRetryReason records why a failed run won't be retried, so that users can see the reason. The reason goes into
-// r.Attempt.Dropped. Nothing is recorded if the job has no retries configured.
+// r.Attempt.DropReason. Nothing is recorded if the job has no retries configured.
 func (a *applier) recordNoRetryReason(j *job, r *run) {
 	// Clusters that haven't activated Rules3 store no reason.
 	if !a.s.rulesActive(recordsNoRetryReason) {
@@ -15,8 +15,8 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	}
 	unsuccessful := r.State == model.RunFailed || r.State == model.RunLaunchFailed ||
 		r.State == model.RunKilled
-	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
-	retriedOrPending := r.TriedAgain()
+	hasReason := r.Attempt != nil && r.Attempt.DropReason != ""
+	retriedOrPending := r.HasRetry()
 	if !unsuccessful || retriedOrPending || hasReason {
 		return
 	}
@@ -31,7 +31,7 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	}
 
 	reason := a.noRetryReason(j, r, &retry)
-	r.mutableAttempt().Dropped = reason
+	r.mutableAttempt().DropReason = reason
 }
 
 // noRetryReason returns the text that tells users why the failed run r is not retried. All nodes must store the same
@@ -51,7 +51,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *model.Retry) string {
 
 	// A lost machine may still be running the command, so it is retried only if the job sets retry.Lost.
 	lostText := a.s.describeLostMachines(r)
-	if lostText != "" && !retry.Lost {
+	if lostText != "" && !retry.IncludesLost {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
 	if r.retryNumber() >= retry.Times {

@@ -7,8 +7,8 @@ import (
 )
 
 // A machine that was assumed lost can still report its real result, even after its run has been retried on other
-// machines. A retry's outcome includes the results of the earlier attempts, which it counts in Attempt.Before. So a
-// late result must also be passed on to the retries.
+// machines. A retry's outcome includes the results of the earlier attempts, which it counts in Attempt.EarlierCounts.
+// So a late result must also be passed on to the retries.
 
 // propagateLateResultToRetries is called when a machine reports its result for run r late. It corrects the machine
 // counts and the outcome of each retry of r. i is the machine's index in r, and oldState is the machine's state before
@@ -19,7 +19,7 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState model.
 
 	for retry := a.s.mutableRetryOf(r); retry != nil; retry = a.s.mutableRetryOf(retry) {
 		// Stop at the first retry that doesn't count the old result. A retry for this machine has a result of its own.
-		if retry.Attempt.Before[oldState] == 0 || slices.Contains(retry.requestedMachines(), machine) {
+		if retry.Attempt.EarlierCounts[oldState] == 0 || slices.Contains(retry.requestedMachines(), machine) {
 			return
 		}
 		// If another run has succeeded on the machine, that is already counted.
@@ -31,8 +31,8 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState model.
 		}
 
 		attempt := retry.mutableAttempt()
-		attempt.Before[oldState]--
-		attempt.Before[newState]++
+		attempt.EarlierCounts[oldState]--
+		attempt.EarlierCounts[newState]++
 		a.markRunChanged(retry.Num)
 		if retry.State.Final() && retry.State != model.RunLaunchFailed {
 			a.recomputeOutcome(retry)

@@ -48,7 +48,7 @@ func (r *run) hasUnresolvedFailure(failures runFailures) bool {
 // The counts include machines from earlier attempts.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others model.Counts) {
 	// Start with the machines that earlier attempts did not pass on to r.
-	others = r.Attempt.Before
+	others = r.Attempt.EarlierCounts
 	if r.State == model.RunLaunchFailed { // the run never got any targets
 		return s.machinesToRetryAfterFailedLaunch(r), others
 	}

@@ -14,7 +14,7 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 		return
 	}
 	policy := a.s.definitionByDigest(j.Digest).job.Retry
-	maxRetries, retryLostMachines := policy.Times, policy.Lost
+	maxRetries, retryLostMachines := policy.Times, policy.IncludesLost
 	if r.retryNumber() >= maxRetries || a.s.describeDangerOfRetry(r) != "" {
 		return
 	}
@@ -27,18 +27,18 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 
 	attempt := r.mutableAttempt()
 
-	// If the retry is unnecessary or too late, Dropped tells users why there is none.
+	// If the retry is unnecessary or too late, DropReason tells users why there is none.
 	if newer := a.s.supersedingRun(j, r); newer != nil {
-		attempt.Dropped = supersededRetryMessage(newer)
+		attempt.DropReason = supersededRetryMessage(newer)
 		return
 	}
 	if failedOnMachines && !anyLeftToRetry {
-		attempt.Dropped = nothingToRetryText
+		attempt.DropReason = nothingToRetryText
 		return
 	}
 	retryAt := a.env.Millis + policy.Delay.Milliseconds()
 	if deadline := a.s.startDeadline(r); deadline != 0 && retryAt > deadline {
-		attempt.Dropped = "a retry would start too late (start_within)"
+		attempt.DropReason = "a retry would start too late (start_within)"
 		return
 	}
 
@@ -76,7 +76,7 @@ func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
 	attempt := r.mutableAttempt()
 	attempt.RetryMillis = 0
-	attempt.Dropped = reason
+	attempt.DropReason = reason
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, model.Event{Type: model.EventRetryDropped, State: r.State.String(), Text: reason})
 

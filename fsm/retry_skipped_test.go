@@ -46,7 +46,7 @@ func (h *harness) retryNow(run uint64) uint64 {
 func (h *harness) startedDependents() string {
 	var names []string
 	for _, name := range []string{"ticket", "verify"} {
-		if h.jobStatus(name).Active > 0 {
+		if h.jobStatus(name).ActiveRuns > 0 {
 			names = append(names, name)
 		}
 	}
@@ -84,7 +84,7 @@ func TestFullRunRecoversWithoutMachineUnderMaintenance(t *testing.T) {
 		h.failOnBothMachines(0)
 		h.startMaintenance("m2")
 		h.endAll(h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2")), 0)
-		if failsOn := h.jobStatus("j").FailsOn; len(failsOn) > 0 || h.jobStatus("verify").Active != 1 {
+		if failsOn := h.jobStatus("j").FailsOn; len(failsOn) > 0 || h.jobStatus("verify").ActiveRuns != 1 {
 			t.Errorf("the job fails on %q and started %q, want no machine and verify", failsOn, h.startedDependents())
 		}
 	})
@@ -150,12 +150,12 @@ func TestDroppedRetryRecordsReason(t *testing.T) {
 	h := newHarness(t)
 	first := h.failOnBothMachines(1)
 	manual := h.launchNext(h.startOn([]string{"m1", "m2"}, "m1", "m2"))
-	if h.retryNow(first) != 0 || !strings.Contains(h.run(first).Attempt.Dropped, "a newer run is in progress") {
+	if h.retryNow(first) != 0 || !strings.Contains(h.run(first).Attempt.DropReason, "a newer run is in progress") {
 		t.Errorf("attempt = %+v, want the retry dropped because a newer run is in progress", h.run(first).Attempt)
 	}
 	h.apply(&Kill{Run: manual.Run, Machines: []string{"m2"}})
 	h.endAll(manual, 0)
-	if got := h.run(manual.Run).Attempt; got == nil || got.Dropped != "killed machines are not retried" {
+	if got := h.run(manual.Run).Attempt; got == nil || got.DropReason != "killed machines are not retried" {
 		t.Errorf("attempt = %+v, want the retry dropped because the machine was killed", got)
 	}
 }
@@ -197,7 +197,7 @@ func TestNewRunTakesMachinesThatRetryHasNotStarted(t *testing.T) {
 func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	h := newHarness(t)
 	j, verify := testJob("j"), testJob("verify")
-	j.Queue = model.QueueReplace
+	j.OverlapAction = model.QueueReplace
 	verify.After = "j"
 	verify.AllowOverlap = true
 	h.configure(model.DefaultSettings(), j, verify)
@@ -206,7 +206,7 @@ func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	second := h.startOn(nil, "m2") // replaces the first run only on m2
 	h.endAll(h.launchNext(second), 0)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
-	if got := h.jobStatus("verify").Active; got != 1 || h.run(first.Run).State != model.RunFailed {
+	if got := h.jobStatus("verify").ActiveRuns; got != 1 || h.run(first.Run).State != model.RunFailed {
 		t.Errorf("verify has %d active runs, first run is %s; want 1 and failed", got, h.run(first.Run).State)
 	}
 }

@@ -57,7 +57,7 @@ func (h *harness) launchRetry(num uint64) (*model.Run, *model.Launch) {
 	if next == 0 {
 		h.t.Fatalf("run %d was not retried: %+v", num, h.run(num).Attempt)
 	}
-	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: next, Attempt: "1", Last: true, Machines: h.run(next).Machines}))
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: next, ListID: "1", Last: true, Machines: h.run(next).Machines}))
 	return h.run(next), h.applyAsLeader(&LaunchBatch{Run: next}).(BatchLaunched).Launch
 }
 
@@ -70,11 +70,11 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	first := h.run(launch.Run)
 	due := h.now + 300_000
 	if a := first.Attempt; first.State != model.RunFailed || a == nil || a.RetryMillis != due ||
-		h.jobStatus("j").LastEnd != nil {
+		h.jobStatus("j").StatusRun != nil {
 		t.Fatalf("run is %s, attempt = %+v, LastEnd = %+v; want failed, a pending retry and nil",
-			first.State, a, h.jobStatus("j").LastEnd)
+			first.State, a, h.jobStatus("j").StatusRun)
 	}
-	if got, next := h.store.View().Retries(due-1, 9); len(got) != 0 || next != due {
+	if got, next := h.store.View().DueRetries(due-1, 9); len(got) != 0 || next != due {
 		t.Errorf("Retries = %v, next at %d; want none due before the retry time", got, next)
 	}
 
@@ -87,7 +87,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	h.now = due
 	second, secondLaunch := h.launchRetry(launch.Run)
 	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" ||
-		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
+		second.IdempotencyKey != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("retry = %+v, want retry 1 of the first run on b and c", second)
 	}
 
@@ -105,7 +105,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 
 	h.endTargets(thirdLaunch, 0)
 	if got := h.run(third.Num); got.State != model.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
-		got.TriedAgain() {
+		got.HasRetry() {
 		t.Fatalf("with a lost machine: run is %s (%s), attempt %+v; want failed and no retry",
 			got.State, got.Text, got.Attempt)
 	}
@@ -113,7 +113,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	// The lost machine reports a late success.
 	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
 	if got := h.run(third.Num); got.State != model.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
-		h.jobStatus("j").LastEnd.Num != third.Num {
+		h.jobStatus("j").StatusRun.Num != third.Num {
 		t.Fatalf("after the late result: run is %s (%s), want 4 of 4 machines ok", got.State, got.Text)
 	}
 
@@ -134,12 +134,12 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 	for _, retryLost := range []bool{false, true} {
 		h := newHarness(t)
 		j := retryingJob(1)
-		j.Retry.Lost = retryLost
+		j.Retry.IncludesLost = retryLost
 		h.configure(model.DefaultSettings(), j)
 
 		_, launch := h.launchRun("j", t0+1, "a", "b")
 		h.endTargets(launch, asLost, asLost)
-		if got := h.run(launch.Run); got.TriedAgain() != retryLost {
+		if got := h.run(launch.Run); got.HasRetry() != retryLost {
 			t.Fatalf("retry lost = %v: attempt = %+v, want a retry only if opted in", retryLost, got.Attempt)
 		}
 
@@ -171,7 +171,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			h.claim("j", h.now/1000)
 		}},
 		{"another start came first: j_", func(h *harness, _ *model.Launch) {
-			h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+			h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 		}},
 		{"maintenance of all by tester", window(model.Window{Scope: model.ScopeAll})},
 		{`pause of job "j" by tester`, window(model.Window{Scope: model.ScopeJob, Name: "j", Pause: true})},
@@ -199,7 +199,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			j := retryingJob(1)
 			codes := []int{1}
 			if test.reason == "a late result made the run succeed" {
-				codes[0], j.Retry.Lost = asLost, true
+				codes[0], j.Retry.IncludesLost = asLost, true
 			}
 			h.configure(model.DefaultSettings(), j)
 			_, launch := h.launchRun("j", t0+1, "a")
@@ -212,7 +212,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 				h.store.View().s.runs.Len() != runs {
 				t.Fatalf("RetryRuns = %+v, want no new run", got)
 			}
-			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, test.reason) {
+			if got := h.run(launch.Run); got.HasRetry() || !strings.HasPrefix(got.Attempt.DropReason, test.reason) {
 				t.Errorf("attempt = %+v, want the retry dropped with its reason", got.Attempt)
 			}
 
@@ -236,11 +236,11 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 	second, secondLaunch := h.launchRun("j", t0+2, "a")
 	h.endTargets(launch, 1)
 	if got := h.run(launch.Run).Attempt; got == nil || got.RetryMillis != 0 ||
-		got.Dropped != "the next start came first: "+second.ID {
+		got.DropReason != "the next start came first: "+second.ID {
 		t.Errorf("attempt = %+v, want the retry dropped in favor of the next start", got)
 	}
 	h.apply(&Kill{Run: secondLaunch.Run})
-	if got := h.run(secondLaunch.Run); got.State != model.RunKilled || got.TriedAgain() {
+	if got := h.run(secondLaunch.Run); got.State != model.RunKilled || got.HasRetry() {
 		t.Errorf("run is %s with attempt %+v, want killed and no retry", got.State, got.Attempt)
 	}
 }
@@ -260,7 +260,7 @@ func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
 	h.apply(&Retain{})
 	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil {
 		t.Fatal(err)
-	} else if due, _ := (&View{s}).Retries(h.now+2*24*hourMillis, 9); !slices.Equal(due, []uint64{launch.Run}) {
+	} else if due, _ := (&View{s}).DueRetries(h.now+2*24*hourMillis, 9); !slices.Equal(due, []uint64{launch.Run}) {
 		t.Errorf("due retries = %v, want only the failed run", due)
 	}
 }
@@ -269,7 +269,7 @@ func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
 func TestRetryOutcomeIncludesEarlierAttempts(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
-	j.Success = 7500
+	j.MinSuccess = 7500
 	h.configure(model.DefaultSettings(), j)
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	h.endTargets(launch, 0, 0, 1, 1)
@@ -290,11 +290,11 @@ func TestFailedLaunchIsRetried(t *testing.T) {
 	h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed, Text: "no master"})
 	h.now += 300_000
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
-	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.Whole {
+	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.OriginalCoveredAll {
 		t.Fatalf("attempt = %+v, want a retry of the whole run", h.run(num).Attempt)
 	}
 	h.applyAsLeader(&EndRun{Run: next, State: model.RunLaunchFailed, Text: "no master"})
-	if got := h.run(next); got.TriedAgain() || h.jobStatus("j").LastEnd.Num != next {
+	if got := h.run(next); got.HasRetry() || h.jobStatus("j").StatusRun.Num != next {
 		t.Errorf("run = %+v, want no further retry and the run as the job's LastEnd", got)
 	}
 }

@@ -10,7 +10,7 @@ func TestRefusalToRepeatRunStartsNothing(t *testing.T) {
 	for otherResult, wantCleanup := range map[int]bool{0: false, asLost: false, 1: true} {
 		h := newHarness(t)
 		j, cleanup := notifyingJob("j", 0, "ops"), testJob("cleanup")
-		j.Retry = model.Retry{Times: 1, Lost: true}
+		j.Retry = model.Retry{Times: 1, IncludesLost: true}
 		cleanup.AfterFailure = "j"
 		h.configure(model.DefaultSettings(), cleanup, j)
 		launch := h.launchManually("j", nil, "m1", "m2")

@@ -45,7 +45,7 @@ type run struct {
 	// PackedBytes is how much of storedBytes has been moved into the run's pack. It is 0 if there is no pack.
 	PackedBytes uint64 `cbor:"47,keyasint,omitempty"`
 	// ReplaceAttempt serves "overlap: replace", with which a run first kills the commands of earlier runs. It is the ID
-	// (SetTargets.Attempt) of the machine list that was used for those kills. A repeat of that list is ignored.
+	// (SetTargets.ListID) of the machine list that was used for those kills. A repeat of that list is ignored.
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 	// SaltStateLines collects the Salt states that have failed, until the run finishes (see salt_states.go).
 	SaltStateLines []saltStateLines `cbor:"54,keyasint,omitempty"`

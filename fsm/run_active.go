@@ -13,7 +13,7 @@ import (
 // isActive reports whether the run is still in progress. A finished run counts too, if a lost machine has reconnected
 // and is still running the command.
 func (r *run) isActive() bool {
-	return !r.State.Final() || r.Backs > 0 // Backs counts the lost machines that came back
+	return !r.State.Final() || r.ReconnectedTargets > 0 // Backs counts the lost machines that came back
 }
 
 // jobRunKey identifies a run in an index that is sorted by job name, then by run number.
@@ -87,7 +87,7 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 // eachBusyMachine calls yield for each machine on which the run's command is running or has yet to start.
 func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 	// Count down the busy machines, to stop after the last one.
-	remaining := r.Counts.Unfinished() + r.Backs
+	remaining := r.Counts.Unfinished() + r.ReconnectedTargets
 	for i := uint32(0); i < r.numTargets() && remaining > 0; i++ {
 		if t := r.targetAt(i); t.isInProgress() {
 			remaining--
@@ -101,7 +101,7 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 // soleBusyMachineName returns the name of the only machine on which the run is in progress. It returns "" if there are
 // several such machines, or none.
 func (r *run) soleBusyMachineName() (name string) {
-	if r.Counts.Unfinished()+r.Backs == 1 {
+	if r.Counts.Unfinished()+r.ReconnectedTargets == 1 {
 		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
 			name = machine.Value()
 			return false

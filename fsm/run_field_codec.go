@@ -33,7 +33,7 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 	createdMillis := readOrWriteNumber(c, &r.ClaimedMillis)
 	baseSecond := createdMillis/1000 - usualCreationDelaySeconds
 	c.readOrWriteRunID(&r.ID, r.Job, baseSecond)
-	c.readOrWriteString(&r.Key)
+	c.readOrWriteString(&r.IdempotencyKey)
 	c.readOrWriteString(&r.Parent)
 	c.readOrWriteTime(&r.Tick, baseSecond)
 	c.readOrWriteTime(&r.StartedMillis, createdMillis)
@@ -52,7 +52,7 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 
 	// PackedBytes is stored only if it is not 0. An extra flag tells the decoder whether it is there.
 	hasPackFlag := r.PackedBytes > 0
-	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPackFlag,
+	c.readOrWriteFlags(&r.AllSelected, &r.SuccessPropagated, &r.OnFailureStarted, &r.OutputDropped, &hasPackFlag,
 		&r.OutputNotRestored)
 	mustRead := hasPackFlag        // set only by decoding, because encoding clears the flag
 	mustWrite := r.PackedBytes > 0 // set only when encoding, because decoding starts with an empty run

@@ -6,7 +6,7 @@ import "github.com/syscollective/saltpeter/internal/model"
 // hand-picked machines usually does not.
 func (s *state) isFullRunOfJob(r *run) bool {
 	onAllMachines := len(r.Machines) == 0
-	firstAttemptOnAllMachines := r.Attempt != nil && r.Attempt.Whole
+	firstAttemptOnAllMachines := r.Attempt != nil && r.Attempt.OriginalCoveredAll
 	if onAllMachines || firstAttemptOnAllMachines {
 		return true
 	}

@@ -14,7 +14,7 @@ func (h *harness) rerunOn(parent uint64, machine string, code int) uint64 {
 	h.t.Helper()
 	h.now += 1000
 	request := model.StartRequest{
-		Job: "j", Key: fmt.Sprint("k", h.index), Parent: h.run(parent).ID, Machines: []string{machine},
+		Job: "j", IdempotencyKey: fmt.Sprint("k", h.index), Parent: h.run(parent).ID, Machines: []string{machine},
 	}
 	run := h.apply(&StartRun{Request: request}).(RunStarted).Run
 	h.endTargets(h.launchNext(h.resolveTo(run, machine)), code)

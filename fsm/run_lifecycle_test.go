@@ -24,7 +24,7 @@ func TestRunFromClaimToResult(t *testing.T) {
 	a, b := targetRef(launch, 0), targetRef(launch, 1)
 	resp := h.report(a, 1, model.Update{Kind: model.UpdateStarted}, outputUpdate(1, "hello"),
 		resultUpdate(2, 0))
-	if !resp.Done || resp.Next != 3 {
+	if !resp.Done || resp.NextSeq != 3 {
 		t.Fatalf("response = %+v, want Done and Next = 3", resp)
 	}
 	if h.run(r.Num).State != model.RunRunning {
@@ -44,7 +44,7 @@ func TestRunFromClaimToResult(t *testing.T) {
 	}
 
 	status, _ := h.store.View().Job("j")
-	if status.Active != 0 || status.LastEnd.Num != r.Num {
+	if status.ActiveRuns != 0 || status.StatusRun.Num != r.Num {
 		t.Fatalf("job status = %+v, want no active runs and this run as LastEnd", status)
 	}
 }
@@ -63,7 +63,7 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 	if h.requestGrant(launch, 0, 2).Granted {
 		t.Fatal("a second nonce was granted")
 	}
-	if h.target(targetRef(launch, 0)).TwoHosts {
+	if h.target(targetRef(launch, 0)).HasDuplicateHost {
 		t.Fatal("a target with one boot ID is marked as two hosts")
 	}
 
@@ -72,9 +72,9 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 	}
 
 	other := newGrantRequest(launch, 0, 3)
-	other.Sight.BootID = "another"
-	h.apply(&StartTarget{Ask: other})
-	if !h.target(targetRef(launch, 0)).TwoHosts {
+	other.Wrapper.BootID = "another"
+	h.apply(&StartTarget{Request: other})
+	if !h.target(targetRef(launch, 0)).HasDuplicateHost {
 		t.Fatal("a target with two boot IDs is not marked as two hosts")
 	}
 
@@ -94,22 +94,22 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 	chunk := func(seq uint64, s string) model.Update {
 		return outputUpdate(seq, s)
 	}
-	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), resultUpdate(4, 0)); resp.Next != 2 || resp.Done {
+	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), resultUpdate(4, 0)); resp.NextSeq != 2 || resp.Done {
 		t.Fatalf("answer %+v, want next 2", resp)
 	}
 
-	if resp := h.report(ref, 1, chunk(1, "a"), chunk(2, "b"), chunk(3, "c")); resp.Next != 4 {
+	if resp := h.report(ref, 1, chunk(1, "a"), chunk(2, "b"), chunk(3, "c")); resp.NextSeq != 4 {
 		t.Fatalf("answer %+v, want next 4", resp)
 	}
 
-	skip := model.Update{Kind: model.UpdateSkip, Seq: 4, Covers: 3, Skipped: 100}
-	if resp := h.report(ref, 1, skip, chunk(7, "d")); resp.Next != 8 {
+	skip := model.Update{Kind: model.UpdateSkip, Seq: 4, SeqSpan: 3, SkippedBytes: 100}
+	if resp := h.report(ref, 1, skip, chunk(7, "d")); resp.NextSeq != 8 {
 		t.Fatalf("answer %+v, want next 8", resp)
 	}
 
 	got := h.target(ref)
-	if got.Stored != 4 || got.LeftOut != 100 {
-		t.Fatalf("stored %d bytes and left out %d, want 4 and 100", got.Stored, got.LeftOut)
+	if got.StoredBytes != 4 || got.LeftOutBytes != 100 {
+		t.Fatalf("stored %d bytes and left out %d, want 4 and 100", got.StoredBytes, got.LeftOutBytes)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestTickIsClaimedOnce(t *testing.T) {
 		t.Fatalf("repeated claim = %+v, want %+v", again, first)
 	}
 
-	if late := h.claim("j", t0+4); late.Outcome != model.ClaimDecided {
+	if late := h.claim("j", t0+4); late.Outcome != model.ClaimAlreadyDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", late)
 	}
 
@@ -139,7 +139,7 @@ func TestTickIsClaimedOnce(t *testing.T) {
 		t.Fatalf("overlapping claim = %+v, want SkipOverlap", overlapping)
 	}
 
-	h.applyAsLeader(&PullMarks{To: t0})
+	h.applyAsLeader(&PullMarks{RewindToUnix: t0})
 	if again := h.claim("j", t0+5); again != first {
 		t.Fatalf("claim after PullMarks = %+v, want the first result", again)
 	}
@@ -152,7 +152,7 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 	h.now = (t0 + 100) * 1000
 	res := h.applyAsLeader(&ClaimRuns{
 		Claims: []model.Claim{
-			{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: model.SkipMissed},
+			{Job: "j", Digest: status.Digest, Tick: t0 + 1, LastTick: t0 + 40, Count: 40, Skip: model.SkipMissed},
 		},
 	}).(ClaimRunsResult).Results[0]
 	if res.Skip != model.SkipMissed {
@@ -199,12 +199,12 @@ func TestMissedTicksUnderMaintenance(t *testing.T) {
 			}
 			h.now = (t0 + 100) * 1000
 			c := model.Claim{
-				Job:    "j",
-				Digest: h.jobStatus("j").Digest,
-				Tick:   t0 + test.first,
-				Last:   t0 + test.last,
-				Count:  uint64(test.last - test.first + 1),
-				Skip:   test.plannerReason,
+				Job:      "j",
+				Digest:   h.jobStatus("j").Digest,
+				Tick:     t0 + test.first,
+				LastTick: t0 + test.last,
+				Count:    uint64(test.last - test.first + 1),
+				Skip:     test.plannerReason,
 			}
 			for range 2 {
 				if got := h.applyClaims(c)[0]; got.Skip != test.want {
@@ -238,7 +238,7 @@ func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 		t.Fatalf("claim at t0+9 = %+v, want SkipMaintenance", res)
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}), model.CodeConflict)
 	h.now = (t0 + 20) * 1000
 	if got := h.apply(&LiftWindow{Scope: model.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
@@ -281,9 +281,9 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 	if resp := h.requestGrant(secondLaunch, 0, 2); resp.Granted {
 		t.Fatal("StartTarget granted under maintenance")
 	}
-	if v := h.store.View(); v.KeptFrom("d", h.now) == "" || v.KeptFrom("b", h.now) != "" {
+	if v := h.store.View(); v.MachineMaintenance("d", h.now) == "" || v.MachineMaintenance("b", h.now) != "" {
 		t.Fatalf("KeptFrom: d = %q, b = %q; want only d under maintenance",
-			v.KeptFrom("d", h.now), v.KeptFrom("b", h.now))
+			v.MachineMaintenance("d", h.now), v.MachineMaintenance("b", h.now))
 	}
 	if got := h.run(r.Num); got.State != model.RunOK || got.Counts[model.InMaintenance] != 3 {
 		t.Fatalf("run = %+v, want it ok with 3 machines under maintenance", got)
@@ -302,7 +302,7 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 		Run: r.Num, Ends: []model.TargetEnd{{From: model.Started, State: model.Lost, Text: "silent"}},
 	})
 	ended := h.run(r.Num)
-	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != model.RunFailed {
+	if got := h.target(ref); got.Code != 253 || !got.Assumed || ended.State != model.RunFailed {
 		t.Fatalf("target = %+v, want an assumed code 253 and the run failed", got)
 	}
 
@@ -312,7 +312,7 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 
 	h.now += 60_000
 	resp := h.report(ref, 1, model.Update{Kind: model.UpdateStarted}, outputUpdate(1, "x"))
-	if resp.Next != 2 || !h.target(ref).Back {
+	if resp.NextSeq != 2 || !h.target(ref).Reconnected {
 		t.Fatalf("response = %+v, want Next = 2 and the target reconnected", resp)
 	}
 
@@ -322,7 +322,8 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 
 	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
-	if got.State != model.OK || got.Presumed || !got.Replaced || got.Back || after.State != model.RunOK ||
+	if got.State != model.OK || got.Assumed || !got.AssumptionReplaced || got.Reconnected ||
+		after.State != model.RunOK ||
 		after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target = %+v, run = %+v; want both ok and the run's end time unchanged", got, after)
 	}
@@ -372,7 +373,7 @@ func TestKillWholeRun(t *testing.T) {
 func TestStartRunIsIdempotentByKey(t *testing.T) {
 	h := newHarness(t)
 	h.configure(model.DefaultSettings(), testJob("j"))
-	req := model.StartRequest{Job: "j", Key: "k", Note: "n"}
+	req := model.StartRequest{Job: "j", IdempotencyKey: "k", Note: "n"}
 	first := h.apply(&StartRun{Request: req})
 	if _, ok := first.(RunStarted); !ok {
 		t.Fatalf("StartRun = %+v, want RunStarted", first)
@@ -382,9 +383,9 @@ func TestStartRunIsIdempotentByKey(t *testing.T) {
 	}
 	req.Note = "another"
 	mustReject(t, h.apply(&StartRun{Request: req}), model.CodeMismatch)
-	req.Key = "k2"
+	req.IdempotencyKey = "k2"
 	mustReject(t, h.apply(&StartRun{Request: req}), model.CodeConflict) // overlaps the first run
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "x", Key: "k3"}}), model.CodeNotFound)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "x", IdempotencyKey: "k3"}}), model.CodeNotFound)
 }
 
 func TestRunIDCollisionUsesNextSecond(t *testing.T) {
@@ -393,7 +394,7 @@ func TestRunIDCollisionUsesNextSecond(t *testing.T) {
 	j.AllowOverlap = true
 	h.configure(model.DefaultSettings(), j)
 	h.now = (t0 + 5) * 1000
-	manual := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
+	manual := h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}).(RunStarted)
 	scheduled := h.claim("j", t0+5)
 	if manual.RunID != "j_1795392005" || scheduled.RunID != "j_1795392006" {
 		t.Fatalf("run IDs = %s, %s; want j_1795392005 and j_1795392006", manual.RunID, scheduled.RunID)
@@ -438,7 +439,7 @@ func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
 		if !ok {
 			t.Fatalf("job %s not found", name)
 		}
-		return status.Mark - t0
+		return status.DecidedThrough - t0
 	}
 
 	if mark("a") != 0 || mark("b") != 10 || mark("c") != 10 {

@@ -27,7 +27,7 @@ func (a *applier) decideFinalRunState(r *run) model.RunState {
 			outcome = byCounts
 		}
 	}
-	r.Ignored = outcome.ignored
+	r.IgnoredUnreachable = outcome.ignored
 	if a.s.usesStarts() && (r.EndReason == 0 || r.EndReason == model.ReasonAlreadyFailed) {
 		r.EndReason = 0 // a late result may have changed it
 		if outcome.state == model.RunKilled && r.hadFailedBeforeKill(job) {
@@ -125,13 +125,13 @@ func outcomeIgnoringUnreachable(job *model.Job, succeeded, unreachable, counted 
 	if unreachable == counted {
 		return runOutcome{state: model.RunNoTargets, ignored: unreachable}
 	}
-	tolerant := model.Job{Unreachable: model.FullShare, Success: job.Success}
+	tolerant := model.Job{MaxUnreachable: model.FullShare, MinSuccess: job.MinSuccess}
 	return outcomeByThresholds(&tolerant, succeeded, unreachable, counted)
 }
 
 // hasThresholds reports whether the job sets a "success" or "unreachable" threshold, which lets a run succeed even if
 // some machines don't.
-func hasThresholds(job *model.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
+func hasThresholds(job *model.Job) bool { return job.MaxUnreachable != 0 || job.MinSuccess != 0 }
 
 // outcomeByThresholds computes a run's outcome by comparing its machine counts with the job's "unreachable" and
 // "success" thresholds. The "counted" argument is the number of machines in the run that were not skipped.
@@ -143,7 +143,8 @@ func outcomeByThresholds(job *model.Job, succeeded, unreachable, counted int) ru
 	// Up to the "unreachable" threshold, unreachable machines are ignored. Above it, they all count as failed. That
 	// alone doesn't fail the run, so setting the threshold never makes an outcome worse.
 	outcome := runOutcome{state: model.RunOK}
-	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0 // unreachable/counted <= threshold
+	// The condition is unreachable/counted <= threshold.
+	toleratesUnreachable := job.MaxUnreachable.CompareRatio(unreachable, counted) <= 0
 	if toleratesUnreachable {
 		outcome.ignored = unreachable
 	}
@@ -157,13 +158,13 @@ func outcomeByThresholds(job *model.Job, succeeded, unreachable, counted int) ru
 		outcome.text += fmt.Sprintf(", %d unreachable (not counted)", unreachable)
 	case unreachable > 0:
 		outcome.text += fmt.Sprintf(", %d unreachable", unreachable)
-		if job.Unreachable > 0 {
-			outcome.text += fmt.Sprintf(" (more than %s: counted)", job.Unreachable)
+		if job.MaxUnreachable > 0 {
+			outcome.text += fmt.Sprintf(" (more than %s: counted)", job.MaxUnreachable)
 		}
 	}
 
 	// The "success" threshold is the share of the remaining machines that must succeed. By default, all of them must.
-	needed := job.Success
+	needed := job.MinSuccess
 	if needed == 0 {
 		needed = model.FullShare
 	}

@@ -111,14 +111,14 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 				r.Counts[state] = n
 			}
 			want := runOutcome{test.want, test.ignored, test.text}
-			got := r.computeOutcome(&model.Job{Unreachable: test.unreachable, Success: test.success})
+			got := r.computeOutcome(&model.Job{MaxUnreachable: test.unreachable, MinSuccess: test.success})
 			if got != want {
 				t.Errorf("outcome = %+v, want %+v", got, want)
 			}
 		})
 	}
 	r := &run{Run: model.Run{KilledBy: "ann", Counts: model.Counts{model.OK: 99, model.Killed: 1}}}
-	if got := r.computeOutcome(&model.Job{Success: 100}); got.state != model.RunKilled {
+	if got := r.computeOutcome(&model.Job{MinSuccess: 100}); got.state != model.RunKilled {
 		t.Errorf("killed run that meets the success threshold: outcome = %+v, want killed", got)
 	}
 }
@@ -127,7 +127,7 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 func TestLateResultRecomputesOutcome(t *testing.T) {
 	h := newHarness(t)
 	job := testJob("j")
-	job.Success, job.Unreachable = 6000, model.FullShare
+	job.MinSuccess, job.MaxUnreachable = 6000, model.FullShare
 	h.configure(model.DefaultSettings(), job)
 
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
@@ -141,25 +141,26 @@ func TestLateResultRecomputesOutcome(t *testing.T) {
 		Ends: []model.TargetEnd{{Target: 1, From: model.Started, State: model.Lost},
 			{Target: 2, From: model.Launched, State: model.Unreachable}},
 	})
-	if got := h.run(r.Num); got.State != model.RunFailed || got.Ignored != 1 ||
+	if got := h.run(r.Num); got.State != model.RunFailed || got.IgnoredUnreachable != 1 ||
 		!strings.Contains(got.Text, "1 of 3 machines ok") {
 		t.Fatalf("run is %s with %d ignored (%s), want failed, 1 ignored and 1 of 3 ok",
-			got.State, got.Ignored, got.Text)
+			got.State, got.IgnoredUnreachable, got.Text)
 	}
 
 	h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != model.RunOK || got.Ignored != 1 ||
+	if got := h.run(r.Num); got.State != model.RunOK || got.IgnoredUnreachable != 1 ||
 		got.Text != "2 of 3 machines ok, 1 unreachable (not counted)" {
-		t.Fatalf("run is %s with %d ignored (%s), want ok, 1 ignored and 2 of 3 ok", got.State, got.Ignored, got.Text)
+		t.Fatalf("run is %s with %d ignored (%s), want ok, 1 ignored and 2 of 3 ok", got.State, got.IgnoredUnreachable,
+			got.Text)
 	}
 	for _, e := range h.events() {
-		if e.Type == model.EventRunFinished && (e.OK != 1 || e.Counted != 2 || e.Text == "") {
+		if e.Type == model.EventRunFinished && (e.OKCount != 1 || e.Counted != 2 || e.Text == "") {
 			t.Errorf("run-finished event = %+v, want 1 of 2 machines ok and a text", e)
 		}
 	}
 	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil {
 		t.Fatal(err)
-	} else if got, _ := s.runs.Get(r.Num); got.Ignored != 1 {
+	} else if got, _ := s.runs.Get(r.Num); got.IgnoredUnreachable != 1 {
 		t.Error("the Ignored count was not restored from the snapshot")
 	}
 }

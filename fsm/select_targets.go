@@ -12,7 +12,8 @@ import (
 
 // Once the leader has found the machines that match a job, the run turns them into targets. Normally it runs on all of
 // them. A job with number_of_targets picks only that many, unless the run names its machines in r.Machines. A retry of
-// such a job picks again, and may use other machines in place of the failed ones, which r.Attempt.Instead lists.
+// such a job picks again, and may use other machines in place of the failed ones, which r.Attempt.ReplacedMachines
+// lists.
 //
 // A machine is unavailable if it is down, under maintenance, or busy with another run of the job. Its target gets a
 // result immediately, and is never launched:
@@ -26,7 +27,7 @@ func (a *applier) selectTargets(r *run) {
 	matched := r.draft
 	def := a.s.definitionOfRun(r)
 	if r.mayRetryOnOtherMachines() {
-		a.orderMachinesForRetry(r, matched, def.Retry.Lost)
+		a.orderMachinesForRetry(r, matched, def.Retry.IncludesLost)
 	}
 	r.draft = nil
 	r.ReplaceAttempt = ""
@@ -114,12 +115,12 @@ func (s *state) targetLimit(r *run, def *model.Job) int {
 
 	// r is a retry that picks one machine for each that failed. Clusters that haven't activated Rules5 always pick that
 	// many.
-	failed := len(r.Attempt.Instead)
+	failed := len(r.Attempt.ReplacedMachines)
 	if !s.rulesActive(limitsRetryPicks) {
 		return failed
 	}
 	// More machines may have failed than the job needs, for example if number_of_targets was lowered since.
-	notRetried := r.Attempt.Before.Counted() // machines whose result from an earlier attempt still counts
+	notRetried := r.Attempt.EarlierCounts.Counted() // machines whose result from an earlier attempt still counts
 	stillNeeded := max(def.NumberOfTargets-notRetried, 1)
 	return min(failed, stillNeeded)
 }
@@ -133,7 +134,7 @@ func (a *applier) pickTargets(r *run, def *model.Job, matched *partialMachineLis
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
 	var busy map[unique.Handle[string]]string
-	skipsBusyMachines := def.Overlap == model.OverlapMachine || a.s.rulesActive(checksOverlapByMachine)
+	skipsBusyMachines := def.OverlapScope == model.OverlapMachine || a.s.rulesActive(checksOverlapByMachine)
 	if skipsBusyMachines && !def.AllowOverlap {
 		a.preemptOlderRetries(r, matched.Machines) // may free machines on which an older retry has not started yet
 		busy = a.s.machinesBusyWithOtherRuns(r)
@@ -226,7 +227,7 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		seen[matched[i].machineName()] = true
 	}
 	hasLeft := sets.Of(a.s.departedMachines(r))
-	// The requested machines are r.Attempt.Instead or r.Machines.
+	// The requested machines are r.Attempt.ReplacedMachines or r.Machines.
 	for _, name := range r.requestedMachines() {
 		if seen[name] {
 			continue

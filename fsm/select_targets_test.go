@@ -21,7 +21,7 @@ func (h *harness) failWithAllMachinesDown() uint64 {
 	h.configure(model.DefaultSettings(), subsetJob(1, 3, false))
 	run := h.startManually("j", nil)
 	mustAccept(h.t, h.applyAsLeader(&SetTargets{
-		Run: run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"}, Down: []int{0, 1, 2},
+		Run: run, ListID: "1", Last: true, Machines: []string{"a", "b", "c"}, DownIndexes: []int{0, 1, 2},
 	}))
 	return run
 }
@@ -107,7 +107,7 @@ func TestRetryWithTooFewMachinesFails(t *testing.T) {
 
 			retry := h.store.View().newestRun("j")
 			wantRetry := len(test.wantFailing) > 0 && len(test.inMaintenance) > 0
-			if retry.Counts.Counted() != 2 || retry.TriedAgain() != wantRetry {
+			if retry.Counts.Counted() != 2 || retry.HasRetry() != wantRetry {
 				t.Errorf("counts = %v, attempt = %+v; want 2 machines, and another retry: %t",
 					retry.Counts, retry.Attempt, wantRetry)
 			}
@@ -144,8 +144,9 @@ func TestJobRecoversWithoutReplacedMachine(t *testing.T) {
 func TestRetryIsKeptUntilManualRunHasTargets(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		failed := h.failSubsetJob(1)
-		mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"b"}}}))
-		if got := h.run(failed).TriedAgain(); got != isRules5 {
+		mustAccept(t,
+			h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k", Machines: []string{"b"}}}))
+		if got := h.run(failed).HasRetry(); got != isRules5 {
 			t.Errorf("the retry is pending: %t, want %t", got, isRules5)
 		}
 	})
@@ -167,14 +168,14 @@ func TestRerunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 			h := newHarness(t)
 			failed := h.failSubsetJob(1, 1)
 			h.startMaintenance("paused")
-			request := model.StartRequest{Job: "j", Key: "k", Parent: h.run(failed).ID, Machines: test.named}
+			request := model.StartRequest{Job: "j", IdempotencyKey: "k", Parent: h.run(failed).ID, Machines: test.named}
 			manual := h.apply(&StartRun{Request: request}).(RunStarted).Run
 			if h.retryNow(failed) != 0 {
 				t.Fatal("the retry started before the manual run had its targets")
 			}
 
 			launch := h.launchNext(h.resolveTo(manual, test.matched...))
-			if got, want := h.run(failed).TriedAgain(), len(test.wantFailing) > 0; got != want {
+			if got, want := h.run(failed).HasRetry(), len(test.wantFailing) > 0; got != want {
 				t.Errorf("the retry is pending: %t, want %t", got, want)
 			}
 
@@ -190,13 +191,13 @@ func TestRerunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 // request for a rerun on a, and the launch on b.
 func (h *harness) prepareOverlappingRerun(queue string) (model.StartRequest, *model.Launch) {
 	job := subsetJob(1, 0, false)
-	job.Queue = queue
+	job.OverlapAction = queue
 	h.configure(model.DefaultSettings(), job)
 	failed, launch := h.launchRun("j", t0+1, "a")
 	h.endAll(launch, 1)
 	_, launch = h.launchRun("j", t0+2, "b")
 	h.requestGrant(launch, 0, 1)
-	return model.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}, launch
+	return model.StartRequest{Job: "j", IdempotencyKey: "k", Parent: failed.ID, Machines: []string{"a"}}, launch
 }
 
 func TestRerunConflictsWithRunOnOtherMachine(t *testing.T) {
@@ -233,14 +234,14 @@ func TestRerunWaitsForRunOnOtherMachine(t *testing.T) {
 		request, launch := h.prepareOverlappingRerun(queue)
 		result := h.apply(&StartRun{Request: request})
 		rerun := result.(RunStarted).Run
-		h.applyAsLeader(&SetTargets{Run: rerun, Attempt: "1", Last: true, Machines: request.Machines})
+		h.applyAsLeader(&SetTargets{Run: rerun, ListID: "1", Last: true, Machines: request.Machines})
 		wasKilled := h.run(launch.Run).KilledBy != ""
-		if h.store.View().Held(rerun) == nil || wasKilled != (queue == model.QueueReplace) {
+		if h.store.View().BlockingRun(rerun) == nil || wasKilled != (queue == model.QueueReplace) {
 			t.Errorf("overlap %s: the rerun is %s, and the other run was killed: %t",
 				queue, h.run(rerun).State, wasKilled)
 		}
 		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-		if h.store.View().Held(rerun) != nil {
+		if h.store.View().BlockingRun(rerun) != nil {
 			t.Errorf("overlap %s: the rerun still waits after the other run has ended", queue)
 		}
 	}

@@ -172,10 +172,10 @@ func (a *applier) fireTrigger(j *job, t trigger) {
 		return
 	}
 
-	if r.Followed {
+	if r.SuccessPropagated {
 		return // one run can complete two overlapping starts
 	}
-	r.Followed = true
+	r.SuccessPropagated = true
 	if a.s.definitionByDigest(j.Digest).job.HeartbeatURL != "" {
 		a.emitRunEvent(r, model.Event{Type: model.EventJobSucceeded})
 	}

@@ -13,8 +13,8 @@ func TestSlowStartThatNeedsNoRepairStartsDependentJob(t *testing.T) {
 		edit       func(*model.Job)
 		wantStarts int
 	}{
-		{"ignored machine", asUnreachable, func(j *model.Job) { j.Unreachable = model.FullShare }, 2},
-		{"tolerated failure", 1, func(j *model.Job) { j.Success = model.FullShare / 2 }, 2},
+		{"ignored machine", asUnreachable, func(j *model.Job) { j.MaxUnreachable = model.FullShare }, 2},
+		{"tolerated failure", 1, func(j *model.Job) { j.MinSuccess = model.FullShare / 2 }, 2},
 		{"failure that needs the newer start", 1, func(*model.Job) {}, 1},
 	}
 	for _, test := range tests {
@@ -77,7 +77,7 @@ func TestWaitingRetryKeepsCountOfFailedStarts(t *testing.T) {
 func TestRetryOnOtherMachineDoesNotEndBlock(t *testing.T) {
 	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Overlap = model.OverlapMachine
+		j.OverlapScope = model.OverlapMachine
 	})
 	hung := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(hung, 0)
@@ -117,7 +117,7 @@ func TestFailedLaunchIsUnreportedAsFailureOfWholeJob(t *testing.T) {
 
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: h.startManually("j", nil), State: model.RunLaunchFailed}))
 
-	if u := h.store.state.findUnreported(h.store.state.mutableJob("j"), h.now); !u.New || !u.FailsAsWhole {
+	if u := h.store.state.findUnreported(h.store.state.mutableJob("j"), h.now); !u.HasNewProblem || !u.FailsAsWhole {
 		t.Errorf("unreported = %+v, want a new failure of the whole job", u)
 	}
 }

@@ -18,7 +18,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 
 	// This run is still in progress when shadow mode begins.
 	earlierRun, _ := h.launchRun("theirs", t0+1, "a")
-	settings.Shadow, settings.TakenOver = true, []string{"db-*"}
+	settings.Shadow, settings.TakenOverGroups = true, []string{"db-*"}
 	h.configure(settings, takenOver, shadowed)
 
 	eventsBefore := len(h.events())
@@ -33,10 +33,10 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	status := h.jobStatus("theirs")
 	h.applyClaims(
 		model.Claim{
-			Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: model.SkipNoLauncher,
+			Job: "theirs", Digest: status.Digest, Tick: t0 + 5, LastTick: t0 + 6, Count: 2, Skip: model.SkipNoLauncher,
 		},
 		model.Claim{
-			Job: "theirs", Digest: status.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: model.SkipMissed,
+			Job: "theirs", Digest: status.Digest, Tick: t0 + 7, LastTick: t0 + 7, Count: 1, Skip: model.SkipMissed,
 		},
 	)
 	if got := h.skipSummaries("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
@@ -48,7 +48,8 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 		}
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "theirs", Key: "1"}}), model.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "theirs", IdempotencyKey: "1"}}),
+		model.CodeConflict)
 	if r := h.claim("ours", t0+7); r.Outcome != model.ClaimRun {
 		t.Errorf("claim of a job that was taken over = %+v, want a run", r)
 	}

@@ -166,7 +166,8 @@ func (sim *simulation) laterStartStep() {
 	switch sim.intn(8, "later") {
 	case 0, 1:
 		sim.apply(&StartRun{Request: model.StartRequest{
-			Job: job, Key: fmt.Sprint("p", sim.intn(6, "key")), At: sim.now/1000 + pick[int64](sim, "at", 1, 1, 5, 0),
+			Job: job, IdempotencyKey: fmt.Sprint("p", sim.intn(6, "key")),
+			At:       sim.now/1000 + pick[int64](sim, "at", 1, 1, 5, 0),
 			Machines: pick(sim, "on", nil, []string{"m1"}),
 		}})
 	case 2, 3:
@@ -185,13 +186,13 @@ func (sim *simulation) configureCatchUp() {
 	j := testJob("a")
 	j.CatchUp = pick(sim, "catch up", time.Hour, time.Hour, time.Hour, 0)
 	j.Retry = pick(sim, "retry", model.Retry{Times: 3}, model.Retry{})
-	j.Unreachable = pick(sim, "unreachable", 0, model.FullShare)
+	j.MaxUnreachable = pick(sim, "unreachable", 0, model.FullShare)
 	j.Batch.Size = pick(sim, "batch", 0, 0, 2)
 	pick(sim, "overlap",
 		func() {},
 		func() { j.AllowOverlap = true },
-		func() { j.Overlap = model.OverlapMachine },
-		func() { j.Queue = pick(sim, "queue", model.QueueWait, model.QueueReplace) },
+		func() { j.OverlapScope = model.OverlapMachine },
+		func() { j.OverlapAction = pick(sim, "queue", model.QueueWait, model.QueueReplace) },
 	)()
 	encoded := must(j.Encode())
 	sim.configs++
@@ -219,7 +220,7 @@ func (sim *simulation) catchUpAndRetry() {
 			})
 		},
 		func() {
-			due, _ := sim.primary.store.View().Retries(sim.now, 3)
+			due, _ := sim.primary.store.View().DueRetries(sim.now, 3)
 			sim.apply(&RetryRuns{Runs: due})
 		},
 	}
@@ -243,7 +244,7 @@ func (sim *simulation) driveRunToResults() {
 		if sim.intn(6, "launch fails") == 3 {
 			sim.apply(&EndRun{Run: num, State: model.RunLaunchFailed})
 		}
-		sim.apply(&SetTargets{Run: num, Attempt: "all", Last: true, Machines: machines})
+		sim.apply(&SetTargets{Run: num, ListID: "all", Last: true, Machines: machines})
 	}
 	if current() == nil {
 		return
@@ -259,7 +260,7 @@ func (sim *simulation) driveRunToResults() {
 			continue
 		}
 		request := newGrantRequest(launched.Launch, i, 1)
-		sim.apply(&StartTarget{Ask: request})
+		sim.apply(&StartTarget{Request: request})
 		sim.apply(&Report{Reports: []model.Report{{
 			Ref: request.Ref, Nonce: request.Nonce, Updates: []model.Update{resultUpdate(1, sim.intn(2, "code"))},
 		}}})
@@ -307,7 +308,7 @@ func (sim *simulation) advanceOneRun() {
 	r, _ := s.runs.Get(pick(sim, "run", s.unfinished.Keys()...))
 	if r.State == model.RunClaimed {
 		sim.apply(pick[Command](sim, "resolve",
-			&SetTargets{Run: r.Num, Attempt: "all", Last: true, Launch: true, Machines: r.Machines},
+			&SetTargets{Run: r.Num, ListID: "all", Last: true, Launch: true, Machines: r.Machines},
 			&EndRun{Run: r.Num, State: model.RunLaunchFailed}))
 		return
 	}
@@ -337,7 +338,7 @@ func nextCommandsForTarget(r *run, i uint32) []Command {
 		return []Command{&LaunchBatch{Run: r.Num, Batch: len(r.Batches)}}
 	case model.Launched:
 		wrapper := model.WrapperInfo{Launch: r.Batches[t.Batch].Launch, Machine: t.machine.Value()}
-		grant := &StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: ref, Nonce: nonce}}
+		grant := &StartTarget{Request: model.GrantRequest{Wrapper: wrapper, Ref: ref, Nonce: nonce}}
 		return []Command{grant, end(model.NotStarted), end(model.Unreachable)}
 	case model.Granted:
 		return []Command{exit(0), exit(1), end(model.Lost)}
@@ -353,7 +354,9 @@ func TestRandomCatchUpsAndRetriesStartEachMachineOnce(t *testing.T) {
 		sim.apply(NewestRules())
 		sim.configureCatchUp()
 		sim.claimNextTick()
-		sim.apply(&SetTargets{Run: 1, Attempt: "all", Last: true, Machines: []string{"m1", "m2"}, Down: []int{0, 1}})
+		sim.apply(&SetTargets{
+			Run: 1, ListID: "all", Last: true, Machines: []string{"m1", "m2"}, DownIndexes: []int{0, 1},
+		})
 
 		for range 40 {
 			sim.now += pick[int64](sim, "time", 0, retryPostponementMillis)

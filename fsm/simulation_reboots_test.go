@@ -15,10 +15,10 @@ func (sim *simulation) addReboot(j *model.Job) {
 		Timeout: time.Minute,
 	}
 	j.Batch.Size = max(j.Batch.Size, pick(sim, "batch", 1, 2))
-	j.StopAfter.Machines = pick(sim, "stop", 1, 2)
-	j.Overlap = ""
-	if j.Queue == model.QueueReplace {
-		j.Queue = ""
+	j.StopAfterFailures.Machines = pick(sim, "stop", 1, 2)
+	j.OverlapScope = ""
+	if j.OverlapAction == model.QueueReplace {
+		j.OverlapAction = ""
 	}
 }
 
@@ -47,23 +47,23 @@ func seqOffsetOf(t model.Target) uint64 {
 // would hardly ever get that far.
 func (sim *simulation) advanceReboot() {
 	job := sim.rebootJob()
-	sim.apply(&StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint("reboot-", sim.index)}})
+	sim.apply(&StartRun{Request: model.StartRequest{Job: job, IdempotencyKey: fmt.Sprint("reboot-", sim.index)}})
 	var ref model.TargetRef
-	for run := range sim.primary.store.View().Unfinished {
+	for run := range sim.primary.store.View().UnfinishedRuns {
 		if run.Job == job && ref.Run == 0 {
 			ref = model.TargetRef{Run: run.Num, Target: uint32(sim.intn(2, "target"))}
 		}
 	}
-	sim.apply(&SetTargets{Run: ref.Run, Attempt: "1", Last: true, Launch: true, Machines: []string{"m1", "m2"}})
+	sim.apply(&SetTargets{Run: ref.Run, ListID: "1", Last: true, Launch: true, Machines: []string{"m1", "m2"}})
 
 	for range 10 - sim.intn(8, "fewer steps") {
 		t, ok := sim.primary.store.View().Target(ref)
 		switch {
-		case !ok || t.Done || t.Launch == 0:
+		case !ok || t.HasWrapperResult || t.Launch == 0:
 			return
 		case !sim.chance(70, "undisturbed"):
 			pick(sim, "step", sim.report, sim.endSilentTargets, sim.changeWindows, sim.snapshotStep, sim.kill)()
-		case !t.Won || (t.Reboot != nil && t.Reboot.State == model.Waiting):
+		case !t.HasGrantHolder || (t.Reboot != nil && t.Reboot.State == model.Waiting):
 			sim.requestStepGrant(t)
 		default:
 			sim.finishStep(t)
@@ -73,13 +73,13 @@ func (sim *simulation) advanceReboot() {
 
 // requestStepGrant lets a new wrapper ask for the target's grant. Its machine may have booted.
 func (sim *simulation) requestStepGrant(t model.Target) {
-	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b1", InitStart: "1"}
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b1", PID1Start: "1"}
 	if _, wasGranted := sim.reboots[t.Ref]; wasGranted || !sim.chance(90, "no crash") {
 		wrapper.BootID = pick(sim, "boot", "b1", "b2")
-		wrapper.InitStart = pick(sim, "init", "1", "2", model.UnknownInitStart)
+		wrapper.PID1Start = pick(sim, "init", "1", "2", model.UnknownPID1Start)
 	}
 	nonce := model.Nonce{3, byte(sim.index), byte(sim.index >> 8)}
-	sim.apply(&StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}})
+	sim.apply(&StartTarget{Request: model.GrantRequest{Wrapper: wrapper, Ref: t.Ref, Nonce: nonce, RequestNum: 1}})
 }
 
 // finishStep lets the target's grant holder report output and an exit code.
@@ -101,12 +101,12 @@ func (sim *simulation) checkReboots(c Command, result any) {
 	view := sim.primary.store.View()
 	if start, ok := c.(*StartTarget); ok {
 		answer, _ := result.(GrantResult)
-		t, _ := view.Target(start.Ask.Ref)
+		t, _ := view.Target(start.Request.Ref)
 		if answer.Granted && t.Reboot != nil && t.Reboot.Step == model.StepBoot {
-			if first, ok := sim.reboots[t.Ref]; (ok && first != start.Ask.Nonce) || t.Killing {
+			if first, ok := sim.reboots[t.Ref]; (ok && first != start.Request.Nonce) || t.Killing {
 				sim.t.Fatalf("the reboot of %+v was granted twice, or after a kill", t)
 			}
-			sim.reboots[t.Ref] = start.Ask.Nonce
+			sim.reboots[t.Ref] = start.Request.Nonce
 		}
 	}
 

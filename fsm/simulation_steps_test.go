@@ -80,7 +80,7 @@ func (sim *simulation) claim() {
 		switch sim.intn(10, "kind") {
 		case 0:
 			claim.Skip = pick(sim, "reason", model.SkipMissed, model.SkipNoLauncher)
-			claim.Last = claim.Tick + 2
+			claim.LastTick = claim.Tick + 2
 			claim.Count = 2
 		case 1:
 			claim.Digest[0]++
@@ -88,20 +88,20 @@ func (sim *simulation) claim() {
 			claim.DelayedRun = sim.pickRun()
 		}
 		if claim.Tick > lastTicks[j.Name] {
-			lastTicks[j.Name] = max(claim.Tick, claim.Last)
+			lastTicks[j.Name] = max(claim.Tick, claim.LastTick)
 			c.Claims = append(c.Claims, claim)
 		}
 	}
-	if due, next := sim.primary.store.View().Retries(sim.now, 3); next != 0 || len(due) > 0 {
+	if due, next := sim.primary.store.View().DueRetries(sim.now, 3); next != 0 || len(due) > 0 {
 		sim.apply(&RetryRuns{Runs: append(due, sim.pickRun())})
 	}
 	if sim.chance(15, "by hand") {
 		sim.apply(&StartRun{
 			Request: model.StartRequest{
-				Job:      pick(sim, "job", "a", "b", "c", "x"),
-				Key:      pick(sim, "key", "k1", "k2", "k3", ""),
-				Note:     pick(sim, "note", "", "", "n"),
-				Machines: pick(sim, "on", nil, []string{"m1"}, []string{"m1", "m2", "m4"}),
+				Job:            pick(sim, "job", "a", "b", "c", "x"),
+				IdempotencyKey: pick(sim, "key", "k1", "k2", "k3", ""),
+				Note:           pick(sim, "note", "", "", "n"),
+				Machines:       pick(sim, "on", nil, []string{"m1"}, []string{"m1", "m2", "m4"}),
 			},
 		})
 		return
@@ -125,20 +125,20 @@ func (sim *simulation) driveRun() {
 	switch {
 	case !ok || (r.State == model.RunClaimed && sim.chance(80, "targets")):
 		setTargets := &SetTargets{
-			Run:     num,
-			Attempt: pick(sim, "attempt", "1", "2"),
-			Last:    sim.chance(70, "last"),
-			Part:    boolToInt(sim.chance(30, "part")),
+			Run:    num,
+			ListID: pick(sim, "attempt", "1", "2"),
+			Last:   sim.chance(70, "last"),
+			Part:   boolToInt(sim.chance(30, "part")),
 		}
 		for i := range 1 + sim.intn(5, "machines") {
 			setTargets.Machines = append(setTargets.Machines, fmt.Sprint("m", (i+sim.intn(3, "machine"))%5))
 			if sim.chance(10, "down") {
-				setTargets.Down = append(setTargets.Down, i)
+				setTargets.DownIndexes = append(setTargets.DownIndexes, i)
 			}
 		}
 		setTargets.Launch = sim.chance(30, "launch at once")
 		if ok && len(r.Machines) > 0 && sim.chance(30, "left") {
-			setTargets.Left = []string{fmt.Sprint("m", sim.intn(5, "machine"))}
+			setTargets.DepartedMachines = []string{fmt.Sprint("m", sim.intn(5, "machine"))}
 		}
 		sim.apply(setTargets)
 	case r.State == model.RunClaimed:
@@ -178,17 +178,17 @@ func (sim *simulation) requestGrant() {
 		Remark:  pick(sim, "remark", "", "may still run"),
 	}
 	if sim.hasRebootJob() {
-		wrapper.InitStart = pick(sim, "init", "1", "1", "2", model.UnknownInitStart, "")
+		wrapper.PID1Start = pick(sim, "init", "1", "1", "2", model.UnknownPID1Start, "")
 	}
 	if sim.chance(5, "wrong machine") {
 		wrapper.Machine = "other"
 	}
 	if sim.chance(15, "locked") {
-		sim.apply(&RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: targetRef(launch, i), Text: "held"}})
+		sim.apply(&RefuseLock{Refusal: model.LockRefusal{Wrapper: wrapper, Ref: targetRef(launch, i), Text: "held"}})
 		return
 	}
 	sim.apply(&StartTarget{
-		Ask: model.GrantRequest{Sight: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), Ask: 1},
+		Request: model.GrantRequest{Wrapper: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), RequestNum: 1},
 	})
 }
 
@@ -218,7 +218,7 @@ func (sim *simulation) report() {
 		next := uint64(1)
 		if t, ok := sim.primary.store.View().Target(ref); ok {
 			next = t.NextSeq - seqOffsetOf(t)
-			if t.Won && sim.chance(90, "winner") {
+			if t.HasGrantHolder && sim.chance(90, "winner") {
 				rep.Nonce = t.Nonce
 			}
 		}
@@ -256,11 +256,11 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep model.Report, resp
 	}
 	r, _ := before.Run(rep.Ref.Run)
 	def, _ := before.Definition(r.Digest)
-	stored := t.Stored
+	stored := t.StoredBytes
 	if after, _ := sim.primary.store.View().Target(rep.Ref); t.Reboot != nil && after.Reboot == nil {
-		resp.Next -= seqOffsetOf(t) // the response about a target that has ended counts the output of all steps
+		resp.NextSeq -= seqOffsetOf(t) // the response about a target that has ended counts the output of all steps
 	}
-	for next := t.NextSeq - seqOffsetOf(t); next < resp.Next; {
+	for next := t.NextSeq - seqOffsetOf(t); next < resp.NextSeq; {
 		i := slices.IndexFunc(rep.Updates, func(update model.Update) bool { return update.Seq == next })
 		if i < 0 {
 			sim.t.Fatalf("%v: response %+v acknowledges an update that was not sent", rep.Ref, resp)
@@ -268,15 +268,15 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep model.Report, resp
 		update := rep.Updates[i]
 		next++
 		if update.Kind == model.UpdateSkip {
-			next += max(update.Covers, 1) - 1
+			next += max(update.SeqSpan, 1) - 1
 		}
 		if update.Kind == model.UpdateOutput && stored+uint64(len(update.Data)) <= 3*uint64(def.OutputLimit) {
 			stored += uint64(len(update.Data))
 			sim.acceptedOutput[rep.Ref] = append(sim.acceptedOutput[rep.Ref], update.Data...)
 		}
 	}
-	if after, ok := sim.primary.store.View().Target(rep.Ref); ok && after.Stored != stored {
-		sim.t.Fatalf("%v: %d bytes are stored, want %d", rep.Ref, after.Stored, stored)
+	if after, ok := sim.primary.store.View().Target(rep.Ref); ok && after.StoredBytes != stored {
+		sim.t.Fatalf("%v: %d bytes are stored, want %d", rep.Ref, after.StoredBytes, stored)
 	}
 }
 
@@ -291,7 +291,7 @@ func (sim *simulation) randomUpdate(seq *uint64) model.Update {
 	case model.UpdateOutput:
 		update.Data = rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(sim.t, "data")
 	case model.UpdateSkip:
-		update.Covers, update.Skipped = uint64(sim.intn(4, "covers")), 7
+		update.SeqSpan, update.SkippedBytes = uint64(sim.intn(4, "covers")), 7
 	case model.UpdateResult:
 		update.Code = pick(sim, "code", 0, 0, 3)
 		update.Cause = pick(sim, "cause", model.EndExit, model.EndExit, model.EndTimeout, model.EndKill)
@@ -303,7 +303,7 @@ func (sim *simulation) randomUpdate(seq *uint64) model.Update {
 	}
 	if update.Kind != model.UpdateDeclined {
 		update.Seq = *seq
-		*seq += max(update.Covers, 1)
+		*seq += max(update.SeqSpan, 1)
 	}
 	return update
 }
@@ -357,7 +357,7 @@ func (sim *simulation) changeWindows() {
 		if name != "" && sim.chance(30, "wild") {
 			name = name[:1] + "*"
 		}
-		sim.apply(&LiftWindow{Scope: scope, Name: name, Pause: pause, Force: sim.chance(30, "force")})
+		sim.apply(&LiftWindow{Scope: scope, Name: name, Pause: pause, AnyOwner: sim.chance(30, "force")})
 		return
 	}
 	win := model.Window{Scope: scope, Name: name, Pause: pause, Reason: pick(sim, "reason", "", "SAN")}
@@ -378,7 +378,7 @@ func (sim *simulation) changeWindows() {
 		sim.apply(&SetWindow{Window: win})
 	default:
 		if name != "" && sim.chance(50, "wild") {
-			win.Name, win.Pattern = name[:1]+"*", true
+			win.Name, win.IsPattern = name[:1]+"*", true
 		}
 		if sim.chance(50, "later") {
 			win.FromMillis, win.Planned = sim.now+int64(sim.intn(10_000, "from")), true
@@ -407,11 +407,11 @@ func (sim *simulation) retain() {
 
 func (sim *simulation) retainOnce() {
 	before := sim.primary.store.View()
-	next := before.NextRetentionNumber()
+	next := before.NextRetentionRound()
 	res, _ := sim.apply(&Retain{
-		Round: next + uint64(boolToInt(sim.chance(5, "overtaken"))),
-		Doubt: sim.chance(5, "doubt"),
-		Disk:  pick(sim, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"}),
+		Round:          next + uint64(boolToInt(sim.chance(5, "overtaken"))),
+		ClockUntrusted: sim.chance(5, "doubt"),
+		Disk:           pick(sim, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"}),
 	}).(Retained)
 	settings := before.Settings()
 	var kept model.Run
@@ -421,7 +421,7 @@ func (sim *simulation) retainOnce() {
 			kept = *r
 			return true
 		}
-		if !r.State.Final() || r.Backs > 0 {
+		if !r.State.Final() || r.ReconnectedTargets > 0 {
 			sim.t.Fatalf("retention deleted run %+v, which is still active", r)
 		}
 		early += boolToInt(sim.now-r.EndedMillis < minRunAgeMillis)
@@ -449,7 +449,7 @@ func (sim *simulation) applyRareCommand() {
 		if sim.primary.store.state.usesStarts() {
 			pace := ReportPace{PauseMillis: pick(sim, "pause", int64(0), 0, 1000)}
 			jobs := []JobReport{{"a", pace}, {"b", pace}, {"c", pace}}
-			sim.apply(&ReportProblems{Jobs: jobs, Remind: []string{"ops"}})
+			sim.apply(&ReportProblems{Jobs: jobs, RemindChannels: []string{"ops"}})
 			urls := []string{"wss://b", "wss://c"}[sim.intn(3, "urls"):]
 			sim.apply(&SetUnreachedGateways{Machine: pick(sim, "machine", "m1", "m2"), URLs: urls})
 		}
@@ -462,21 +462,22 @@ func (sim *simulation) applyRareCommand() {
 		sim.apply(NewestRules())
 	case 11:
 		sim.apply(&MarkKnown{
-			Job: pick(sim, "job", "a", "b", "x"), Remark: pick(sim, "remark", "", "disk"), Off: sim.chance(30, "off"),
+			Job: pick(sim, "job", "a", "b", "x"), Remark: pick(sim, "remark", "", "disk"),
+			Unmark: sim.chance(30, "off"),
 		})
 	case 9:
 		sim.takeBackup()
 	case 10:
 		sim.restore()
 	case 0:
-		sim.apply(&PullMarks{To: sim.now/1000 - int64(sim.intn(100, "back"))})
+		sim.apply(&PullMarks{RewindToUnix: sim.now/1000 - int64(sim.intn(100, "back"))})
 	case 1:
 		sim.apply(&SetNode{
 			Node: NodeRecord{
-				ID:       pick(sim, "node", "n1", "n2"),
-				Name:     "sp",
-				Version:  pick(sim, "version", "1", "2"),
-				Commands: int(NewestCode),
+				ID:             pick(sim, "node", "n1", "n2"),
+				Name:           "sp",
+				Version:        pick(sim, "version", "1", "2"),
+				MaxCommandCode: int(NewestCode),
 			},
 		})
 	case 2:
@@ -504,11 +505,11 @@ func (sim *simulation) applyRareCommand() {
 		sim.apply(&SetVoters{Count: sim.intn(5, "voters")})
 		sim.apply(&LoseSegments{
 			Round:    sim.primary.store.state.LastLossRound + uint64(sim.intn(3, "loss")),
-			Feed:     sim.chance(50, "feed"),
-			Segments: []LostSegment{{No: 900, Last: 900}},
+			InFeed:   sim.chance(50, "feed"),
+			Segments: []LostSegment{{FirstNo: 900, LastNo: 900}},
 		})
 	case 6:
-		sim.apply(&SetLaunchKey{Key: pick(sim, "key", "k1", "k2", "")})
+		sim.apply(&SetLaunchKey{KeyID: pick(sim, "key", "k1", "k2", "")})
 	default:
 		if from, to, ok := sim.primary.store.Output().NextCompaction(); ok {
 			sim.apply(&CompactOutput{From: from, To: to})
@@ -530,7 +531,7 @@ func (sim *simulation) execCommand() {
 	j.OneOff = true
 	j.AllowOverlap = true
 	j.Command = pick(sim, "command", "uptime", "date")
-	request := model.StartRequest{Job: j.Name, Key: pick(sim, "key", "e1", "e2", "k1")}
+	request := model.StartRequest{Job: j.Name, IdempotencyKey: pick(sim, "key", "e1", "e2", "k1")}
 	sim.apply(&RunCommand{Definition: must(j.Encode()), Request: request})
 }
 
@@ -582,7 +583,7 @@ func (sim *simulation) restore() {
 	sim.transitions.targets = make(map[model.TargetRef]target)
 	sim.transitions.endTimes = make(map[uint64]int64)
 	sim.transitions.failureModel = nil
-	if got, ok := sim.apply(&Restore{ID: id, Parts: len(sim.backupParts), Foreign: true}).(Restored); ok {
+	if got, ok := sim.apply(&Restore{ID: id, Parts: len(sim.backupParts), AllowOtherCluster: true}).(Restored); ok {
 		sim.acceptedOutput = maps.Clone(sim.outputAtBackup)
 		if got.LeftOut != 0 || sim.primary.store.state.unfinished.Len() != 0 {
 			sim.t.Fatalf("restore = %+v with %d unfinished runs, want none left out or unfinished",
@@ -600,7 +601,7 @@ func (sim *simulation) arbitraryCommand() Command {
 		return &Retain{Round: math.MaxUint64}
 	case CodeClaimRuns:
 		c = &ClaimRuns{
-			Claims: []model.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}},
+			Claims: []model.Claim{{Job: "a", Tick: math.MaxInt64, LastTick: math.MinInt64, Count: math.MaxUint64}},
 		}
 	case CodePullMarks, CodeStartRun, CodeReport, CodePutDefinitions, CodeCompactOutput, CodePackOutput:
 		return c

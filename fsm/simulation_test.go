@@ -278,7 +278,7 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 	after := sim.countStarts()
 	anyActiveWindow := func(match func(*model.Window) bool) bool {
 		return slices.ContainsFunc(s.windows.list, func(win *model.Window) bool {
-			return win.OffMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) &&
+			return win.CanceledMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) &&
 				(!win.Planned || win.FromMillis <= env.Millis) && match(win)
 		})
 	}
@@ -294,9 +294,9 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 	}
 	start, ok := c.(*StartTarget)
 	if ok && after.grants > before.grants && anyActiveWindow(func(win *model.Window) bool {
-		return win.CoversMachine(start.Ask.Sight.Machine)
+		return win.CoversMachine(start.Request.Wrapper.Machine)
 	}) {
-		sim.t.Fatalf("machine %s was granted a start under maintenance", start.Ask.Sight.Machine)
+		sim.t.Fatalf("machine %s was granted a start under maintenance", start.Request.Wrapper.Machine)
 	}
 }
 
@@ -369,8 +369,8 @@ func (sim *simulation) configure() {
 	settings.HistoryDelay = pick(sim, "delay", 0, time.Second)
 	settings.FeedTotal = pick(sim, "feed", int64(8<<10), 16<<10)
 	settings.Resources = pick(sim, "resources", nil,
-		map[string]model.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}},
-		map[string]model.Resource{"db": {Most: 1}, "*": {Most: 3}})
+		map[string]model.Resource{"db": {Slots: 2}, "heavy": {Slots: 1, PerMachine: true}},
+		map[string]model.Resource{"db": {Slots: 1}, "*": {Slots: 3}})
 	sim.configs++
 	put := &PutDefinitions{}
 	conf := &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
@@ -385,19 +385,19 @@ func (sim *simulation) configure() {
 		j.OutputLimit = pick(sim, "limit", int64(10), 1<<20)
 		if name == "c" {
 			j.NumberOfTargets, j.Batch = 3, model.Batch{Size: 1}
-			j.Overlap = pick(sim, "overlap", "", model.OverlapMachine)
-			j.StopAfter = pick(sim, "stop", model.MachineLimit{}, model.MachineLimit{Machines: 1})
+			j.OverlapScope = pick(sim, "overlap", "", model.OverlapMachine)
+			j.StopAfterFailures = pick(sim, "stop", model.MachineLimit{}, model.MachineLimit{Machines: 1})
 		}
 		if name != "c" {
 			j.Retry = pick(sim, "retry", model.Retry{}, model.Retry{Times: 1},
-				model.Retry{Times: 3, Delay: time.Second, Lost: true})
+				model.Retry{Times: 3, Delay: time.Second, IncludesLost: true})
 		}
 		if name != "a" && sim.chance(30, "after") {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable = pick(sim, "unreachable", 0, 3000, model.FullShare)
-			j.Success = pick(sim, "success", model.Share(0), 5000)
+			j.MaxUnreachable = pick(sim, "unreachable", 0, 3000, model.FullShare)
+			j.MinSuccess = pick(sim, "success", model.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().RulesActive(CodeRules2) {
 			j.Notify = pick(sim, "notify", nil, []string{"ops"})
@@ -411,7 +411,7 @@ func (sim *simulation) configure() {
 		}
 		if sim.primary.store.View().RulesActive(CodeRules3) && sim.chance(70, "control") {
 			j.Uses = pick(sim, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
-			j.Queue = pick(sim, "queue", "", model.QueueWait, model.QueueReplace)
+			j.OverlapAction = pick(sim, "queue", "", model.QueueWait, model.QueueReplace)
 			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)
 			j.StartWithin = pick(sim, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {

@@ -157,7 +157,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	if !r.State.Final() {
 		s.unfinished.Set(r.Num, struct{}{})
 	}
-	if r.Backs > 0 { // Backs counts the lost machines that came back
+	if r.ReconnectedTargets > 0 { // Backs counts the lost machines that came back
 		s.reconnectedRuns.Set(r.Num, struct{}{})
 	}
 	if len(r.LostHolders) > 0 {

@@ -37,7 +37,7 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	}
 	epochChanged := oldEpoch != 0 && oldEpoch != s.Epoch // the epoch of an empty state is 0
 	// Any run may have changed (Whole), and the leader must plan its schedule again (Plan).
-	st.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: epochChanged})
+	st.opts.OnChange(Change{Index: s.Index, NeedsReplan: true, StateReplaced: true, NewEpoch: epochChanged})
 	return nil
 }
 

@@ -27,14 +27,14 @@ func (h *harness) withAllRecords() *harness {
 	h.withActiveRuns()
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
 	mustAccept(t, h.apply(&StartRun{
-		Request: model.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}},
+		Request: model.StartRequest{Job: "a", IdempotencyKey: "key-1", Note: "by hand", Machines: []string{"m2"}},
 	}))
-	h.applyAsLeader(&SetTargets{Run: 5, Attempt: "1", Machines: []string{"m2", "m3"}, Down: []int{1}})
+	h.applyAsLeader(&SetTargets{Run: 5, ListID: "1", Machines: []string{"m2", "m3"}, DownIndexes: []int{1}})
 	status, _ := h.store.View().Job("a")
 	h.now += 100_000
 	h.applyAsLeader(&ClaimRuns{
 		Claims: []model.Claim{
-			{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: model.SkipMissed},
+			{Job: "a", Digest: status.Digest, Tick: t0 + 10, LastTick: t0 + 19, Count: 10, Skip: model.SkipMissed},
 		},
 	})
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeGroup, Name: "g", Reason: "SAN"}})
@@ -42,17 +42,17 @@ func (h *harness) withAllRecords() *harness {
 	h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "a", Pause: true})
 	h.apply(&SetNode{
 		Node: NodeRecord{
-			ID:        "n1",
-			Name:      "sp-1",
-			Version:   "1.0",
-			Commands:  20,
-			Gateway:   "wss://h",
-			Files:     "f",
-			Envelope:  1,
-			Snapshot:  1,
-			Salt:      true,
-			Log:       9,
-			FilesOver: "g",
+			ID:                 "n1",
+			Name:               "sp-1",
+			Version:            "1.0",
+			MaxCommandCode:     20,
+			Gateway:            "wss://h",
+			FilesDigest:        "f",
+			MaxEnvelopeVersion: 1,
+			MaxSnapshotVersion: 1,
+			OnSaltMaster:       true,
+			MinLogIndex:        9,
+			FilesBaseDigest:    "g",
 		},
 	})
 	h.apply(&Retain{Round: 1})
@@ -132,12 +132,12 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 func TestStoreRestoreCallsChanged(t *testing.T) {
 	h := newHarnessWithAllRecords(t)
 	var changes []Change
-	store := New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", OnChange: func(c Change) { changes = append(changes, c) }})
 	empty := store.View()
 	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
 	}
-	if len(changes) != 1 || !changes[0].Plan || changes[0].Index != h.index || store.AppliedIndex() != h.index {
+	if len(changes) != 1 || !changes[0].NeedsReplan || changes[0].Index != h.index || store.AppliedIndex() != h.index {
 		t.Fatalf("changes = %+v at index %d, want one Plan change at the snapshot's index",
 			changes, store.AppliedIndex())
 	}
@@ -250,18 +250,18 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("jobs", v.JobCount(), 2)
 	check("known files", v.HasAppliedConfigDigest("f"), true)
 	check("targets", v.TargetCount(), 7)
-	check("next round of retention", v.NextRetentionNumber(), uint64(2))
+	check("next round of retention", v.NextRetentionRound(), uint64(2))
 	check("next event", v.NextEventSeq(), uint64(21))
 
 	a, _ := v.Job("a")
 	check("command", a.Job.Command, "true")
-	check("mark", a.Mark, int64(t0+19))
-	check("active", a.Active, 3)
+	check("mark", a.DecidedThrough, int64(t0+19))
+	check("active", a.ActiveRuns, 3)
 	check("skips", v.Skips("a")[0], model.Skip{
 		Reason: model.SkipMissed, First: t0 + 10, Last: t0 + 19, Count: 10,
 	})
 	b, _ := v.Job("b")
-	check("last end", b.LastEnd.ID, "b_1795392003")
+	check("last end", b.StatusRun.ID, "b_1795392003")
 
 	r, _ := v.RunByID("a_1795392001")
 	check("run", r.State, model.RunRunning)
@@ -271,25 +271,25 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("batch", len(r.Batches[0].Targets), 4)
 	granted, _ := v.Target(model.TargetRef{Run: 1, Target: 0})
 	check("nonce", granted.Nonce, model.Nonce{1})
-	check("won", granted.Won, true)
+	check("won", granted.HasGrantHolder, true)
 	check("boot id", granted.BootID, "boot")
 	started, _ := v.FindTarget(1, "m1")
 	check("started", started.State, model.Started)
 	check("next number", started.NextSeq, uint64(2))
-	check("stored", started.Stored, uint64(1))
+	check("stored", started.StoredBytes, uint64(1))
 	lost, _ := v.FindTarget(1, "m2")
 	check("lost", lost.State, model.Lost)
-	check("presumed", lost.Presumed, true)
+	check("presumed", lost.Assumed, true)
 	check("launch", v.TargetsOfLaunchOnMachine(r.Batches[0].Launch, "m3")[0].State, model.Launched)
 
 	manual, _ := v.Run(5)
 	check("note", manual.Note, "by hand")
-	check("key", manual.Key, "key-1")
+	check("key", manual.IdempotencyKey, "key-1")
 	check("windows", len(v.Windows()), 2)
 	check("reason", v.Windows()[0].Reason, "SAN")
-	check("lifted", v.Windows()[1].OffMillis, int64(t0+103)*1000)
+	check("lifted", v.Windows()[1].CanceledMillis, int64(t0+103)*1000)
 	check("node", v.Nodes()[0], NodeRecord{
-		ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f",
+		ID: "n1", Name: "sp-1", Version: "1.0", MaxCommandCode: 20, Gateway: "wss://h", FilesDigest: "f",
 	})
 }
 
@@ -317,7 +317,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 			t.Fatal("another wrapper was granted the start, or the holder's grant or kill was lost")
 		}
 		if node.report(targetRef(launch, 0), 2).Refused == "" ||
-			node.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateSoftTimeout}).Next != 2 {
+			node.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateSoftTimeout}).NextSeq != 2 {
 			t.Fatal("another wrapper's report was accepted, or the holder's next sequence number is not 2")
 		}
 	}
@@ -365,8 +365,8 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
 	mustAccept(t,
 		h.apply(&PutToken{Token: model.Token{Name: "ci", Role: model.RoleViewer, Hash: model.Digest{1}}}))
-	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "k1"}))
-	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{KeyID: "k1"}))
+	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{FirstNo: 900, LastNo: 900}}}))
 	j := h.store.state.mutableJob("b")
 	j.LastFail, j.KnownFailure = j.LastOK, &model.KnownFailure{Remark: "r"}
 	h.store.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
@@ -382,7 +382,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.OutputKey = 1
 	r.OutputOverhead = 1
 	r.DownAtStart = 1
-	r.Attempt, r.Followed = &model.Attempt{Number: 1}, true
+	r.Attempt, r.SuccessPropagated = &model.Attempt{Number: 1}, true
 	r.Command = "c"
 	r.OutputDropped = true
 	r.PackedBytes = 1
@@ -392,17 +392,19 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.EndReason = model.ReasonReplaced
 	j.SucceededDeps = []string{"a"}
 	h.store.state.DelayedLimits = previousRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
-	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
-	r.After, r.ReplaceAttempt = "a", "u"
-	r.Splay = &model.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
-	r.Key = "k"
+	h.store.state.DiskLimit = DiskLimit{
+		Bytes: 1, Node: "n", NodeCapacityBytes: 1, PendingBytes: 1, PendingSinceMillis: 1,
+	}
+	r.OriginalTrigger, r.ReplaceAttempt = "a", "u"
+	r.Splay = &model.SplayProgress{BeganMillis: 1, NextMillis: 1, NextTarget: 1, BatchEnd: 1}
+	r.IdempotencyKey = "k"
 	r.Note = "n"
 	r.Parent = "p"
 	r.Text = "t"
 	r.KilledBy = "b"
 	r.KilledMillis = 1
-	r.Backs = 1
-	r.Ignored = 1
+	r.ReconnectedTargets = 1
+	r.IgnoredUnreachable = 1
 	*r.mutableTarget(0) = target{
 		machine: r.targetAt(0).machine,
 		host:    unique.Make(hostInfo{"b", "h", "v"}),
@@ -503,7 +505,9 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		Job: "a", Kind: "changed", Keys: []string{"command"}, Revision: 1, Millis: 1, Person: "p", Node: "n",
 	}
 	withStarts.Reports = reportLog{
-		Pace:          ReportPace{Millis: 1, Open: 1, Messages: 1, PauseMillis: 1, Kinds: 1, Updates: 1},
+		Pace: ReportPace{
+			LastMessageMillis: 1, OpenProblems: 1, Messages: 1, PauseMillis: 1, Kinds: 1, PartialRecoveries: 1,
+		},
 		EndedBy:       endingRun{Num: 1, ID: "a_1", Text: "t"},
 		ChangedMillis: 1, AlertGroup: "g", LastChannels: []string{"ops"}, Outdated: []string{"ops"},
 		News: 2, EndedNews: 1, WasMarked: true,
@@ -586,9 +590,9 @@ func collectSetFields(isSet map[string]bool, v reflect.Value) {
 func TestTimeOfLossSurvivesRestart(t *testing.T) {
 	h := newHarness(t)
 
-	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
+	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{FirstNo: 900, LastNo: 900}}}))
 
-	if got := h.store.View().LastLossMillis(); got != h.now {
+	if got := h.store.View().LastSegmentLossMillis(); got != h.now {
 		t.Errorf("time of the loss = %d, want %d", got, h.now)
 	}
 	checkEqualsReloadedState(t, h.store.state)

@@ -49,7 +49,7 @@ func (r *run) numTargetsPastSplayDelay() uint32 {
 	if r.Splay == nil {
 		return r.numTargets()
 	}
-	return r.Splay.Due
+	return r.Splay.NextTarget
 }
 
 // firstTargetReadyToLaunch returns the first waiting target that is not held back by its start delay (splay), or nil.
@@ -75,9 +75,9 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	splay.NextMillis = 0 // when the next delay ends; set below if a target has to wait
 
 	// splay.Due is the index of the first target that is not released yet. Advance it until a target has to wait.
-	for splay.Due < r.numTargets() {
+	for splay.NextTarget < r.numTargets() {
 		// The delays of a batch begin when the previous batch has ended.
-		if splay.Due == splay.BatchEnd {
+		if splay.NextTarget == splay.BatchEnd {
 			if r.hasUnfinishedTargetBefore(splay.BatchEnd) {
 				break
 			}
@@ -86,18 +86,18 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 			splay.BatchEnd = min(splay.BatchEnd+batchSize, r.numTargets())
 		}
 
-		t := r.targetAt(splay.Due)
+		t := r.targetAt(splay.NextTarget)
 		delayEndMillis := splay.BeganMillis + def.SplayDelay(t.machineName()).Milliseconds()
 		if t.State == model.Waiting && delayEndMillis > a.env.Millis {
 			splay.NextMillis = delayEndMillis
 			break
 		}
-		splay.Due++
+		splay.NextTarget++
 	}
 
 	if splay != before {
 		r.Splay = &splay
-		a.queueForResources(r, before.Due) // starts at the first newly released target
+		a.queueForResources(r, before.NextTarget) // starts at the first newly released target
 		a.markRunChanged(r.Num)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // configureSplayedJob activates two jobs that share one resource slot: "dump" with splay, and "other" without.
 func (h *harness) configureSplayedJob(batchSize int) *model.Job {
 	settings := model.DefaultSettings()
-	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
+	settings.Resources = map[string]model.Resource{"db": {Slots: 1}}
 	dump, other := testJob("dump"), testJob("other")
 	dump.Uses, other.Uses = []string{"db"}, []string{"db"}
 	dump.Splay, dump.Batch.Size = time.Hour, batchSize
@@ -34,7 +34,7 @@ func TestSplayDelayComesBeforeResource(t *testing.T) {
 			t.Errorf("launched during the splay delay = %t, want true only before Rules5", launched)
 		}
 		other := h.resolveTo(h.startManually("other", nil), "m1")
-		if free := h.store.View().FindsPlace(other); free != isRules5 {
+		if free := h.store.View().HasFreeSlot(other); free != isRules5 {
 			t.Errorf("resource is free during the splay delay = %t, want true only with Rules5", free)
 		}
 	})

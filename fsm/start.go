@@ -340,7 +340,7 @@ func (r *run) machinesReplacedByAttempt() []string {
 	case len(r.requestedMachines()) == 0:
 		return []string{noMachine}
 	case r.Counts.Counted() > 0:
-		return r.Attempt.Instead
+		return r.Attempt.ReplacedMachines
 	default:
 		return nil
 	}

@@ -11,9 +11,9 @@ import (
 // scheduled time its machines may still start. A job can also set a splay, which delays each machine on purpose to
 // spread the load. The deadline is extended by that delay.
 
-// StartBy returns the latest time at which a run's machines may start, in Unix milliseconds, or 0 if there is no
+// StartDeadline returns the latest time at which a run's machines may start, in Unix milliseconds, or 0 if there is no
 // deadline. reason is the text to record for machines that miss the deadline.
-func (v *View) StartBy(num uint64) (millis int64, reason string) {
+func (v *View) StartDeadline(num uint64) (millis int64, reason string) {
 	r, ok := v.s.runs.Get(num)
 	if !ok || r.State.Final() {
 		return 0, ""

@@ -97,7 +97,7 @@ type clusterMetadata struct {
 	// lost. It serves to detect a repeated command.
 	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
 	// PastRevisions lists the recent configuration revisions, newest last.
-	PastRevisions []model.PastRevision `cbor:"27,keyasint,omitempty"`
+	PastRevisions []model.RevisionSummary `cbor:"27,keyasint,omitempty"`
 	// RetentionClock is the time against which the age of runs is measured, in Unix milliseconds. It follows the wall
 	// clock in limited steps, and is 0 before the first Retain command.
 	RetentionClock int64 `cbor:"28,keyasint,omitempty"`
@@ -125,7 +125,7 @@ type clusterMetadata struct {
 	HistoryID uint16 `cbor:"42,keyasint,omitempty"`
 	// Rules10Millis is when the cluster activated Rules10, or 0.
 	Rules10Millis int64 `cbor:"46,keyasint,omitempty"`
-	// Voters and ShrunkMillis are described at [View.Voters].
+	// Voters and ShrunkMillis are described at [View.VoterCount].
 	Voters       int   `cbor:"43,keyasint,omitempty"`
 	ShrunkMillis int64 `cbor:"44,keyasint,omitempty"`
 }

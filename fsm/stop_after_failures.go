@@ -24,11 +24,11 @@ func (s *state) describeReachedFailureLimit(r *run) string {
 	if def.Reboot != nil {
 		failed += s.countMachinesLeftDown(r)
 	}
-	if !def.StopAfter.Reached(failed, total) {
+	if !def.StopAfterFailures.Reached(failed, total) {
 		return ""
 	}
 	return fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
-		failed, total, def.StopAfter)
+		failed, total, def.StopAfterFailures)
 }
 
 // cancelTargetsNotLaunched ends the targets of r that still wait for their batch.
@@ -54,7 +54,7 @@ func (r *run) failedAndTotalMachines(def *model.Job) (failed, total int) {
 	// No unreachable machine counts if the job tolerates that many. The same holds for a catch-up run, which only runs
 	// on machines that were unreachable before.
 	unreachable := int(counts[model.Unreachable])
-	tolerated := def.Unreachable.CompareRatio(unreachable, total) <= 0
+	tolerated := def.MaxUnreachable.CompareRatio(unreachable, total) <= 0
 	if tolerated || r.Cause == model.CauseCatchUp {
 		return notOK - unreachable, total
 	}

@@ -25,15 +25,15 @@ type Options struct {
 	// Output and Feed configure the files of the output store and of the change feed.
 	Output outlog.Options
 	Feed   outlog.Options
-	// Shelf is the temporary file that finished runs are moved to, to save memory. If it is nil, they stay in memory.
-	// An error in reading it halts the Store.
-	Shelf *spill.File
-	// PackAtOnce converts each run to its compact form as soon as it has finished. It lets tests with few runs exercise
-	// that form.
-	PackAtOnce bool
-	// Changed is called from raft's goroutine after each entry, and after a Restore. It must not block or call the
-	// Store. After a Restore, Change.Plan and Change.Whole are set.
-	Changed func(Change)
+	// SpillFile is the temporary file that finished runs are moved to, to save memory. If it is nil, they stay in
+	// memory. An error in reading it halts the Store.
+	SpillFile *spill.File
+	// CompactRunsAtOnce converts each run to its compact form as soon as it has finished. It lets tests with few runs
+	// exercise that form.
+	CompactRunsAtOnce bool
+	// OnChange is called from raft's goroutine after each entry, and after a Restore. It must not block or call the
+	// Store. After a Restore, Change.NeedsReplan and Change.StateReplaced are set.
+	OnChange func(Change)
 }
 
 // Store holds the replicated state, and implements raft.FSM. Only raft may call Apply, Snapshot and Restore. View and
@@ -59,19 +59,19 @@ type Store struct {
 // New returns an empty Store. Its files are opened later, once raft has either restored a snapshot or started to apply
 // entries.
 func New(opts Options) *Store {
-	if opts.Changed == nil {
-		opts.Changed = func(Change) {}
+	if opts.OnChange == nil {
+		opts.OnChange = func(Change) {}
 	}
-	packing := defaultRunPackingConfig(opts.Shelf)
-	if opts.PackAtOnce {
+	packing := defaultRunPackingConfig(opts.SpillFile)
+	if opts.CompactRunsAtOnce {
 		packing.runsPerBlock = 4
 		packing.minLargeTargets = 3
 		packing.sweepThreshold = 1
 		packing.eager = true
 	}
 	st := &Store{opts: opts, state: newState(packing), haltCh: make(chan struct{})}
-	if opts.Shelf != nil {
-		opts.Shelf.OnReadError = st.lockAndHalt
+	if opts.SpillFile != nil {
+		opts.SpillFile.OnReadError = st.lockAndHalt
 	}
 	return st
 }
@@ -148,7 +148,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	effects := (*outputAndFeedWriter)(st) // writes to st.output and st.feed, and halts the Store if that fails
 	a := &applier{s: st.state, term: log.Term, effects: effects}
 	a.changed.Index = log.Index
-	a.changed.Empty = len(cmds) == 0
+	a.changed.IsBarrier = len(cmds) == 0
 	for i, cmd := range cmds {
 		results[i] = st.applyCommand(a, log.Index, cmd)
 	}
@@ -167,7 +167,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	if haltErr != nil {
 		return haltErr
 	}
-	st.opts.Changed(a.changed)
+	st.opts.OnChange(a.changed)
 	return results
 }
 
@@ -242,10 +242,10 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a progress counter, which keeps increasing while a slow command is being applied. It lets callers
+// Progress returns a progress counter, which keeps increasing while a slow command is being applied. It lets callers
 // distinguish a slow command from a hung disk. For example, restoring a million runs can take longer than the disk
 // timeout (see BenchmarkRestoreMillionTargets).
-func (st *Store) Worked() uint64 { return st.progress.Load() }
+func (st *Store) Progress() uint64 { return st.progress.Load() }
 
 // SnapshotSize returns the size in bytes of the last snapshot that was written or read, or 0 if there was none.
 func (st *Store) SnapshotSize() int64 { return st.snapshotSize.Load() }

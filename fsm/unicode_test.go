@@ -32,7 +32,7 @@ func TestNewLetterInMaintenanceIsQuotedAsByReleasedNodes(t *testing.T) {
 
 	mustAccept(t, h.applyWith(Envelope{Millis: h.now}, &SetWindow{Window: window}))
 
-	if got := h.store.View().KeptFrom(newLetter, h.now); !strings.Contains(got, newLetterEscaped) {
+	if got := h.store.View().MachineMaintenance(newLetter, h.now); !strings.Contains(got, newLetterEscaped) {
 		t.Errorf("the maintenance is %q, want it to have %s", got, newLetterEscaped)
 	}
 }

@@ -29,8 +29,8 @@ func (v *View) Settings() *model.Settings { return &v.s.revision.Settings }
 // Revision returns the active configuration revision. Its number is 0 if no configuration has been applied yet.
 func (v *View) Revision() *model.Revision { return v.s.revision }
 
-// History returns the most recent configuration revisions, newest last, including the active one.
-func (v *View) History() []model.PastRevision { return v.s.PastRevisions }
+// Revisions returns the most recent configuration revisions, newest last, including the active one.
+func (v *View) Revisions() []model.RevisionSummary { return v.s.PastRevisions }
 
 // HasAppliedConfigDigest reports whether the digest matches the files of the active configuration, or of a recent one.
 func (v *View) HasAppliedConfigDigest(digest string) bool {
@@ -42,22 +42,22 @@ func (v *View) IsConfigFromBackup() bool {
 	return v.s.RestoredRevision != 0 && v.s.RestoredRevision == v.s.revision.Number
 }
 
-// NextRetentionNumber returns the number to put in the Round field of the next Retain command.
-func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
+// NextRetentionRound returns the number to put in the Round field of the next Retain command.
+func (v *View) NextRetentionRound() uint64 { return v.s.LastRetain.Round + 1 }
 
 // NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
-// LastLossMillis returns when the cluster last gave up output or events that no node had, or 0.
-func (v *View) LastLossMillis() int64 { return v.s.LastLossMillis }
+// LastSegmentLossMillis returns when the cluster last gave up output or events that no node had, or 0.
+func (v *View) LastSegmentLossMillis() int64 { return v.s.LastLossMillis }
 
 // HighestUsedCode returns the highest command code that the cluster has ever applied. The result is at least BaseCode.
 // Every member must support the returned code.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
-// DroppedEarly returns how many runs were deleted before they expired, because the history exceeded a cluster-wide
+// RunsDeletedEarly returns how many runs were deleted before they expired, because the history exceeded a cluster-wide
 // limit such as history_targets.
-func (v *View) DroppedEarly() uint64 { return v.s.DroppedEarly }
+func (v *View) RunsDeletedEarly() uint64 { return v.s.DroppedEarly }
 
 // Windows returns the maintenance windows and pauses, including recently ended ones, in the order in which they were
 // set.
@@ -69,17 +69,17 @@ func (v *View) Windows() []model.Window {
 	return out
 }
 
-// KeptFrom returns a description of the maintenance window that covers the given machine at nowMillis, or "" if there
-// is none. Such a window keeps jobs from running on the machine.
-func (v *View) KeptFrom(machine string, nowMillis int64) string {
+// MachineMaintenance returns a description of the maintenance window that covers the given machine at nowMillis, or ""
+// if there is none. Such a window keeps jobs from running on the machine.
+func (v *View) MachineMaintenance(machine string, nowMillis int64) string {
 	if w := v.s.windows.activeForMachine(machine, nowMillis); w != nil {
 		return describeWindow(w)
 	}
 	return ""
 }
 
-// Keeps reports whether a pause or a maintenance window keeps the given job from running at nowMillis.
-func (v *View) Keeps(job *model.Job, nowMillis int64) bool {
+// JobInMaintenance reports whether a pause or a maintenance window keeps the given job from running at nowMillis.
+func (v *View) JobInMaintenance(job *model.Job, nowMillis int64) bool {
 	isActive := func(w *model.Window) bool { return isWindowActive(w, nowMillis) }
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, isActive) != nil
 }

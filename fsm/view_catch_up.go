@@ -40,10 +40,10 @@ func (s *state) firstCatchUpMachineOfNextJob(job string) (first machineAwaitingC
 	return first, found
 }
 
-// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late, sorted by
+// CatchUpMachines returns the machines that missed the given scheduled run and may still run the job late, sorted by
 // name. untilMillis is their deadline, in Unix milliseconds. The list is nil if the job is not waiting for any machine
 // of this run.
-func (v *View) AwaitedMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64) {
+func (v *View) CatchUpMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64) {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
 		return nil, 0

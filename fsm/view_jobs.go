@@ -60,41 +60,41 @@ func (v *View) Skips(name string) []model.Skip {
 }
 
 func (v *View) jobStatus(j *job) model.JobStatus {
-	historyAtLimit := len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j)
+	historyAtLimit := len(j.Runs) >= v.s.limits.RunsPerJob || v.s.isSkipHistoryFull(j)
 	status := model.JobStatus{
-		Job:                v.s.definitionByDigest(j.Digest).job,
-		Digest:             j.Digest,
-		Revision:           j.Revision,
-		Mark:               j.HighWaterMark,
-		Active:             j.ActiveRuns,
-		Skipped:            j.SkippedTicks,
-		SkippedRuns:        j.SkippedRuns,
-		LastChange:         j.LastChange,
-		LastFail:           j.LastFail,
-		Known:              j.KnownFailure,
-		Failures:           j.FailureStreak,
-		LastSuccessMillis:  j.LastSuccessMillis,
-		LastDurationMillis: j.LastDurationMillis,
-		Trimmed:            historyAtLimit,
-		AwaitsRetry:        slices.ContainsFunc(j.Starts, func(st start) bool { return st.Open && !st.Running }),
-		Unsteady:           j.Reports.Pace.Unsteady(),
+		Job:                 v.s.definitionByDigest(j.Digest).job,
+		Digest:              j.Digest,
+		Revision:            j.Revision,
+		DecidedThrough:      j.HighWaterMark,
+		ActiveRuns:          j.ActiveRuns,
+		Skipped:             j.SkippedTicks,
+		SkippedRuns:         j.SkippedRuns,
+		LastChange:          j.LastChange,
+		LastUnsuccessfulRun: j.LastFail,
+		Known:               j.KnownFailure,
+		FailureStreak:       j.FailureStreak,
+		LastSuccessMillis:   j.LastSuccessMillis,
+		LastDurationMillis:  j.LastDurationMillis,
+		HistoryTrimmed:      historyAtLimit,
+		AwaitsRetry:         slices.ContainsFunc(j.Starts, func(st start) bool { return st.Open && !st.Running }),
+		Unsteady:            j.Reports.Pace.Unsteady(),
 	}
 
 	// List the jobs that must still succeed before this job starts.
 	for _, name := range status.Job.AfterAll {
 		if !slices.Contains(j.SucceededDeps, name) {
-			status.AfterMissing = append(status.AfterMissing, name)
+			status.PendingPredecessors = append(status.PendingPredecessors, name)
 		}
 	}
 
-	// LastRun is the newest run, and LastEnd is the finished run that determines the job's status.
+	// LastRun is the newest run, and StatusRun is the finished run that determines the job's status.
 	if len(j.Runs) > 0 {
 		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}
 	if j.StatusRun != 0 {
-		status.LastEnd = v.runShownAsJobStatus(j)
+		status.StatusRun = v.runShownAsJobStatus(j)
 	}
-	if status.LastEnd != nil && status.LastEnd.State != model.RunOK {
+	if status.StatusRun != nil && status.StatusRun.State != model.RunOK {
 		status.FailsOn = v.s.failingMachines(j.Name) // before Rules6
 	}
 	j.addProblemsToStatus(&status)
@@ -116,7 +116,7 @@ const maxLookBackRuns = 200
 // normally j.StatusRun. If that run has been or will be retried, an earlier run is shown instead.
 func (v *View) runShownAsJobStatus(j *job) *model.Run {
 	statusRun, _ := v.Run(j.StatusRun)
-	if statusRun == nil || !statusRun.TriedAgain() {
+	if statusRun == nil || !statusRun.HasRetry() {
 		return statusRun
 	}
 
@@ -126,7 +126,7 @@ func (v *View) runShownAsJobStatus(j *job) *model.Run {
 	start := max(0, end-maxLookBackRuns)
 	for _, num := range slices.Backward(j.Runs[start:end]) {
 		r, ok := v.Run(num)
-		if ok && r.State.Final() && !r.TriedAgain() {
+		if ok && r.State.Final() && !r.HasRetry() {
 			return r
 		}
 	}

@@ -36,9 +36,9 @@ func summarizeProblems(news, others []*problem) (summary model.JobProblem, newes
 			if p.Machine == noMachine || p.Canceled != canceled {
 				continue
 			}
-			summary.Count++
-			summary.New += boolToInt(i < len(news))
-			summary.Canceled += boolToInt(canceled)
+			summary.MachineCount++
+			summary.UnreportedCount += boolToInt(i < len(news))
+			summary.CanceledCount += boolToInt(canceled)
 			if len(summary.Machines) < maxListedMachines {
 				summary.Machines = append(summary.Machines, p.exportMachine())
 			}
@@ -75,10 +75,10 @@ func (j *job) newAlertEvent(news, others []*problem, report model.ProblemReport)
 	if slices.ContainsFunc(news, isFromOtherRun) || slices.ContainsFunc(others, isFromOtherRun) {
 		e.Counted = 0
 	}
-	if report.Problem.Count == 0 {
+	if report.Problem.MachineCount == 0 {
 		e.Counted = 0
 	}
-	e.OK = max(e.Counted-report.Problem.Count, 0)
+	e.OKCount = max(e.Counted-report.Problem.MachineCount, 0)
 	return e
 }
 
@@ -110,7 +110,7 @@ func (j *job) currentAlertEvent(report model.ProblemReport) model.Event {
 			return j.newAlertEvent(nil, j.withReportedOfSameKind(problems), report)
 		}
 	}
-	report.Update = true
+	report.HasOnlyEnded = true
 	return model.Event{Type: model.EventAlertRaised, State: string(j.Alert.Kind), Report: &report}
 }
 
@@ -152,9 +152,9 @@ func (j *job) newestNews() (newest *problem) {
 
 // addContextToReport adds the job's news, its other problems and its suspended failures to a report.
 func (j *job) addContextToReport(report *model.ProblemReport) {
-	report.News = j.Reports.News
-	report.EndedNews = j.Reports.EndedNews
-	report.WasMarked = j.Reports.WasMarked
+	report.LastAdditionID = j.Reports.News
+	report.EndedAdditionID = j.Reports.EndedNews
+	report.WasMarkedKnown = j.Reports.WasMarked
 	for kind := range numProblemKinds {
 		if kind.alertKind() == report.Problem.Kind && (kind == problemBlocked) == report.Problem.Blocked {
 			continue
@@ -165,7 +165,7 @@ func (j *job) addContextToReport(report *model.ProblemReport) {
 		}
 	}
 
-	report.Suspended.Count = len(j.Suspended)
+	report.Suspended.MachineCount = len(j.Suspended)
 	for i := range min(len(j.Suspended), maxListedMachines) {
 		report.Suspended.Machines = append(report.Suspended.Machines, j.Suspended[i].exportMachine())
 	}
@@ -184,7 +184,7 @@ func (v *View) AlertEvent(job string) (model.Event, bool) {
 		others := j.openProblemsOfKind(newest.Kind, func(p *problem) bool { return p.Reported && !isNews(p) })
 		e = j.newAlertEvent(j.openProblemsOfKind(newest.Kind, isNews), others, *e.Report)
 	}
-	e.Millis = max(j.Reports.Pace.Millis, j.Alert.Millis)
+	e.Millis = max(j.Reports.Pace.LastMessageMillis, j.Alert.Millis)
 	return v.s.addressAlertEvent(j, e, j.Alert.Channels), true
 }
 
@@ -213,7 +213,7 @@ func (j *job) addProblemsToStatus(status *model.JobStatus) {
 			continue
 		}
 		for _, p := range problems {
-			status.Failures = max(status.Failures, p.Streak)
+			status.FailureStreak = max(status.FailureStreak, p.Streak)
 			if len(status.FailsOn) < maxFailingMachines {
 				status.FailsOn = append(status.FailsOn, p.Machine)
 			}

@@ -73,8 +73,8 @@ func (r *run) numTargetsWaitingPastSplayDelay() int {
 	return int(r.Counts[model.Waiting]) - stillDelayed
 }
 
-// UsesOf returns the names of the resources that a run uses.
-func (v *View) UsesOf(num uint64) []string {
+// ResourcesOfRun returns the names of the resources that a run uses.
+func (v *View) ResourcesOfRun(num uint64) []string {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil
@@ -82,9 +82,9 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace reports whether a run that is waiting for resource slots can now get them on at least one machine,
+// HasFreeSlot reports whether a run that is waiting for resource slots can now get them on at least one machine,
 // or has a machine that must not wait for them.
-func (v *View) FindsPlace(num uint64) bool {
+func (v *View) HasFreeSlot(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
 		return false
@@ -129,9 +129,9 @@ func (v *View) NextLaunchEndsTargets(num uint64, nowMillis int64) bool {
 // show users their place in line.
 const maxReportedAhead = 999
 
-// WaitsFor describes what a run's machines are waiting for: another run of the job, their start delay (splay), or
+// WaitReason describes what a run's machines are waiting for: another run of the job, their start delay (splay), or
 // resources. It returns "" if they are not waiting.
-func (v *View) WaitsFor(num uint64) string {
+func (v *View) WaitReason(num uint64) string {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return ""
@@ -146,12 +146,12 @@ func (v *View) WaitsFor(num uint64) string {
 
 	// List the resources that have no slot for r.
 	uses := v.s.resourcesOf(r)
-	if len(uses) == 0 || !v.s.isWaitingForSlot(r) || v.FindsPlace(num) {
+	if len(uses) == 0 || !v.s.isWaitingForSlot(r) || v.HasFreeSlot(num) {
 		return ""
 	}
 	var parts []string
 	for _, resource := range uses {
-		isLimited := v.s.revision.Settings.Resources[resource].Most != 0 // Most is the number of slots
+		isLimited := v.s.revision.Settings.Resources[resource].Slots != 0 // Most is the number of slots
 		if isLimited && v.s.isBlockedByResource(r, resource) {
 			parts = append(parts, v.s.describeResourceWait(r, resource))
 		}

@@ -2,9 +2,9 @@ package fsm
 
 import "math"
 
-// RestoredKey divides the keys of the output store into two ranges. Output that was restored from a backup has a key of
-// RestoredKey or higher. All other output is keyed by run number.
-const RestoredKey = restoredKeyBit
+// MinRestoredOutputKey divides the keys of the output store into two ranges. Output that was restored from a backup has
+// a key of MinRestoredOutputKey or higher. All other output is keyed by run number.
+const MinRestoredOutputKey = restoredKeyBit
 
 // RestoredOutputs calls yield for each run whose output was restored from a backup. It passes the output's key in the
 // output store, and the run's number.

@@ -26,7 +26,7 @@ func (v *View) RunByID(id string) (*model.Run, bool) {
 // Runs calls yield for each run with a number less than beforeNum, newest first. If beforeNum is 0, it starts at the
 // newest run.
 func (v *View) Runs(beforeNum uint64, yield func(*model.Run) bool) {
-	v.FindRuns(model.RunFilter{Before: beforeNum}, func(r *model.Run, _ *model.Target) bool {
+	v.FindRuns(model.RunFilter{BeforeNum: beforeNum}, func(r *model.Run, _ *model.Target) bool {
 		return yield(r)
 	})
 }
@@ -37,36 +37,36 @@ func (v *View) RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) b
 	if name == "" {
 		return // a filter without a job would match all runs
 	}
-	v.FindRuns(model.RunFilter{Job: name, Before: beforeNum}, func(r *model.Run, _ *model.Target) bool {
+	v.FindRuns(model.RunFilter{Job: name, BeforeNum: beforeNum}, func(r *model.Run, _ *model.Target) bool {
 		return yield(r)
 	})
 }
 
-// Unfinished calls yield for each unfinished run, oldest first.
-func (v *View) Unfinished(yield func(*model.Run) bool) {
+// UnfinishedRuns calls yield for each unfinished run, oldest first.
+func (v *View) UnfinishedRuns(yield func(*model.Run) bool) {
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
 		return !ok || yield(r)
 	})
 }
 
-// Backs calls yield for each run that lost contact with a machine and later found the command still running there. The
-// oldest run comes first. Such a run may already be marked as finished.
-func (v *View) Backs(yield func(*model.Run) bool) {
+// ReconnectedRuns calls yield for each run that lost contact with a machine and later found the command still running
+// there. The oldest run comes first. Such a run may already be marked as finished.
+func (v *View) ReconnectedRuns(yield func(*model.Run) bool) {
 	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
 		return !ok || yield(r)
 	})
 }
 
-// Retries returns the run numbers of the retries that are due at nowMillis, up to the given limit. It also returns when
-// the next retry after those is due, or 0 if there are no more.
-func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
+// DueRetries returns the run numbers of the retries that are due at nowMillis, up to the given limit. It also returns
+// when the next retry after those is due, or 0 if there are no more.
+func (v *View) DueRetries(nowMillis int64, limit int) (due []uint64, next int64) {
 	return dueEntries(v.s.retriesByTime, nowMillis, limit)
 }
 
 // HasIdempotencyKey reports whether a manual run was started with this idempotency key. Since Rules6, a stored
-// key begins with the [model.Actor.KeyPrefix] of its caller.
+// key begins with the [model.Actor.IdempotencyPrefix] of its caller.
 func (v *View) HasIdempotencyKey(key string) bool {
 	_, ok := v.s.startKeys.Get(key)
 	return ok
@@ -140,26 +140,26 @@ func (v *View) OutputKey(ref model.TargetRef) (outlog.Key, bool) {
 func (r *run) exportTarget(i uint32) model.Target {
 	t := r.targetAt(i)
 	out := model.Target{
-		Ref:           r.targetRef(i),
-		Machine:       t.machineName(),
-		State:         t.State,
-		Code:          int(t.Code),
-		Signal:        int(t.Signal),
-		Text:          t.Text,
-		EndReason:     t.endReason(),
-		Presumed:      t.hasFlag(flagAssumed),
-		Replaced:      t.hasFlag(flagReplaced),
-		Back:          t.hasFlag(flagReconnected),
-		TwoHosts:      t.hasFlag(flagTwoHosts),
-		Killing:       t.hasFlag(flagKilling),
-		Done:          t.hasFlag(flagDone),
-		GrantedMillis: t.GrantedMillis,
-		StartedMillis: t.StartedMillis,
-		EndedMillis:   t.EndedMillis,
-		NextSeq:       t.NextSeq,
-		Stored:        t.StoredBytes,
-		LeftOut:       t.TruncatedBytes,
-		Reboot:        r.rebootOf(i),
+		Ref:                r.targetRef(i),
+		Machine:            t.machineName(),
+		State:              t.State,
+		Code:               int(t.Code),
+		Signal:             int(t.Signal),
+		Text:               t.Text,
+		EndReason:          t.endReason(),
+		Assumed:            t.hasFlag(flagAssumed),
+		AssumptionReplaced: t.hasFlag(flagReplaced),
+		Reconnected:        t.hasFlag(flagReconnected),
+		HasDuplicateHost:   t.hasFlag(flagTwoHosts),
+		Killing:            t.hasFlag(flagKilling),
+		HasWrapperResult:   t.hasFlag(flagDone),
+		GrantedMillis:      t.GrantedMillis,
+		StartedMillis:      t.StartedMillis,
+		EndedMillis:        t.EndedMillis,
+		NextSeq:            t.NextSeq,
+		StoredBytes:        t.StoredBytes,
+		LeftOutBytes:       t.TruncatedBytes,
+		Reboot:             r.rebootOf(i),
 	}
 
 	info := t.host.Value()
@@ -168,7 +168,7 @@ func (r *run) exportTarget(i uint32) model.Target {
 	out.WrapperVersion = info.version
 	if t.nonce != nil {
 		out.Nonce = *t.nonce
-		out.Won = true // a wrapper has the permission to start, and has not sent its result yet
+		out.HasGrantHolder = true // a wrapper has the permission to start, and has not sent its result yet
 	}
 	if t.Batch >= 0 { // the target has been launched
 		b := r.Batches[t.Batch]

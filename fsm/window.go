@@ -14,7 +14,7 @@ import (
 // Views share the stored windows, so a change always replaces a window with a modified copy.
 
 // isCanceled reports whether the maintenance window w has been canceled. If so, w.OffMillis says when.
-func isCanceled(w *model.Window) bool { return w.OffMillis != 0 }
+func isCanceled(w *model.Window) bool { return w.CanceledMillis != 0 }
 
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
 func isWindowActive(w *model.Window, unixMillis int64) bool {
@@ -35,8 +35,8 @@ func windowBlocksScheduledRun(w *model.Window, tick, nowMillis int64) bool {
 
 	// A window that was canceled after the scheduled time blocks the run too. Otherwise, overdue runs would start the
 	// moment that a window is canceled.
-	canceledAfterTick := isCanceled(w) && tickMillis < w.OffMillis && w.OffMillis <= nowMillis
-	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
+	canceledAfterTick := isCanceled(w) && tickMillis < w.CanceledMillis && w.CanceledMillis <= nowMillis
+	hadStarted := !w.Planned || w.CanceledMillis > w.FromMillis
 	return canceledAfterTick && hadStarted
 }
 
@@ -70,7 +70,7 @@ func (s *state) setWindow(win model.Window) (stored model.Window, changed bool) 
 // areEquivalentWindows reports whether two maintenance windows serve the same purpose, whatever their times. They must
 // have the same scope and name, the same kind (pause or maintenance), and the same source (files or user).
 func areEquivalentWindows(a, b *model.Window) bool {
-	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
+	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.FromFiles == b.FromFiles
 }
 
 // mayReplace reports whether a new window of the given owner may replace old. Before Rules10, the owner is empty.
@@ -79,7 +79,7 @@ func mayReplace(owner string, old *model.Window) bool { return owner == "" || ol
 // canceledWindow returns a copy of w that is canceled at nowMillis.
 func canceledWindow(w *model.Window, nowMillis int64) *model.Window {
 	c := *w
-	c.OffMillis = nowMillis
+	c.CanceledMillis = nowMillis
 	return &c
 }
 
@@ -87,12 +87,12 @@ func canceledWindow(w *model.Window, nowMillis int64) *model.Window {
 // that were canceled at this instant, so that a repeated command gets the same answer.
 func (s *state) selectWindowsToEnd(f model.WindowFilter, caller string, nowMillis int64) []*model.Window {
 	windows := slices.DeleteFunc(slices.Clone(s.windows.forScope(f.Scope, f.Name)), func(w *model.Window) bool {
-		return !w.IsOpen(nowMillis) && w.OffMillis != nowMillis
+		return !w.IsOpen(nowMillis) && w.CanceledMillis != nowMillis
 	})
 	isClusters := func(w *model.Window) bool { return w.IsOwnedBy(model.ClusterOwner) }
 	switch {
 	case !s.windowsHaveOwners():
-		f.Force, f.FromMillis = true, 0
+		f.AnyOwner, f.FromMillis = true, 0
 	case slices.ContainsFunc(windows, isClusters):
 		caller = model.ClusterOwner // anybody ends this window, and keeps their own
 	}
@@ -103,7 +103,7 @@ func (s *state) selectWindowsToEnd(f model.WindowFilter, caller string, nowMilli
 // has too keeps its current end and reason.
 func (s *state) carryOverWindows(old *state, nowMillis int64) {
 	current := s.windowsAfterRenames(old, old.revision.Jobs, nowMillis)
-	isDropped := func(w *model.Window) bool { return w.File || !w.IsOpen(nowMillis) }
+	isDropped := func(w *model.Window) bool { return w.FromFiles || !w.IsOpen(nowMillis) }
 	list := slices.DeleteFunc(slices.Clone(s.windows.list), func(w *model.Window) bool {
 		return slices.ContainsFunc(current.forScope(w.Scope, w.Name), func(c *model.Window) bool {
 			isSame := areEquivalentWindows(w, c) && w.FromMillis == c.FromMillis && mayReplace(c.Owner, w)
@@ -129,7 +129,7 @@ func (s *state) clampFutureWindowCancellations(nowMillis int64) {
 	// Without the repair, users would no longer see these windows, but scheduled runs would still be skipped.
 	list := slices.Clone(s.windows.list)
 	for i, w := range list {
-		if w.OffMillis > latestPlausible {
+		if w.CanceledMillis > latestPlausible {
 			list[i] = canceledWindow(w, nowMillis)
 		}
 	}

@@ -18,13 +18,14 @@ func (s *state) syncConfigFileWindows(maintenance model.FileMaintenance, nowMill
 	// Keep the active windows that the files still define, and cancel those that they no longer do.
 	list := slices.Clone(s.windows.list)
 	for i, old := range list {
-		if !old.File || !isWindowActive(old, nowMillis) {
+		if !old.FromFiles || !isWindowActive(old, nowMillis) {
 			continue
 		}
 		switch key := configFileWindowKeyOf(old); {
-		case old.ListedAs == "" && missing[key]:
+		case old.FormerJobName == "" && missing[key]:
 			delete(missing, key)
-		case old.ListedAs == "" || s.hasActiveJob(old.ListedAs) || !slices.Contains(maintenance.Jobs, old.ListedAs):
+		case old.FormerJobName == "" || s.hasActiveJob(old.FormerJobName) ||
+			!slices.Contains(maintenance.Jobs, old.FormerJobName):
 			list[i] = canceledWindow(old, nowMillis)
 		}
 	}
@@ -48,7 +49,7 @@ func (s *state) windowsFromConfigFiles(maintenance model.FileMaintenance) []mode
 		for _, name := range names {
 			// Clusters that haven't activated Rules1 don't support wildcards.
 			pattern := s.rulesActive(allowsWindowPatterns) && model.IsPattern(name)
-			list = append(list, model.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
+			list = append(list, model.Window{Scope: scope, Name: name, IsPattern: pattern, FromFiles: true})
 		}
 	}
 	if maintenance.Global {
@@ -68,5 +69,5 @@ type configFileWindowKey struct {
 }
 
 func configFileWindowKeyOf(w *model.Window) configFileWindowKey {
-	return configFileWindowKey{w.Scope, w.Name, w.Pattern}
+	return configFileWindowKey{w.Scope, w.Name, w.IsPattern}
 }

@@ -29,7 +29,7 @@ func (h *harness) assertOpenWindows(want ...string) {
 	h.t.Helper()
 	var got []string
 	for _, w := range h.store.View().Windows() {
-		if w.OffMillis == 0 {
+		if w.CanceledMillis == 0 {
 			got = append(got, w.Reason)
 		}
 	}
@@ -54,7 +54,7 @@ func TestWindowsOfDifferentOwnersOverlap(t *testing.T) {
 	h.applyAs("person ann", &LiftWindow{Scope: model.ScopeMachine, Name: "m"})
 	h.assertOpenWindows("login ann", "token ann")
 
-	result := h.applyAs("token bob", &LiftWindow{Scope: model.ScopeMachine, Name: "m", Force: true})
+	result := h.applyAs("token bob", &LiftWindow{Scope: model.ScopeMachine, Name: "m", AnyOwner: true})
 	h.assertOpenWindows()
 	if ended := result.(LiftWindowResult).Ended; len(ended) != 2 || ended[0].Owner != "token ann" {
 		t.Errorf("ended = %+v, want both windows with their owners", ended)

@@ -11,7 +11,7 @@ func newSetWindows(windows ...model.Window) *SetWindows { return &SetWindows{Win
 func machineWindows(names ...string) (list []model.Window) {
 	for _, name := range names {
 		list = append(list, model.Window{
-			Scope: model.ScopeMachine, Name: name, Pattern: model.IsPattern(name),
+			Scope: model.ScopeMachine, Name: name, IsPattern: model.IsPattern(name),
 		})
 	}
 	return list
@@ -28,8 +28,8 @@ func jobAllowingOverlap(name string) *model.Job {
 func TestWindowPatternCoversNewNames(t *testing.T) {
 	h := newHarness(t)
 	windows := append(machineWindows("web-*", "db-1"),
-		model.Window{Scope: model.ScopeJob, Name: "back*", Pattern: true},
-		model.Window{Scope: model.ScopeGroup, Name: "b?", Pattern: true})
+		model.Window{Scope: model.ScopeJob, Name: "back*", IsPattern: true},
+		model.Window{Scope: model.ScopeGroup, Name: "b?", IsPattern: true})
 	mustAccept(t, h.apply(newSetWindows(windows...)))
 	free := testJob("free")
 	covered := testJob("backup")
@@ -52,7 +52,7 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 	}
 
 	if got := h.apply(&LiftWindow{Scope: model.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
-		h.store.View().KeptFrom("web-new", h.now) != "" {
+		h.store.View().MachineMaintenance("web-new", h.now) != "" {
 		t.Errorf("LiftWindow = %+v, want 1 window lifted and web-new out of maintenance", got)
 	}
 }
@@ -114,7 +114,7 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	mustAccept(t, h.apply(newSetWindows(model.Window{
 		Scope: model.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
 	})))
-	if h.store.View().KeptFrom("m", h.now) == "" {
+	if h.store.View().MachineMaintenance("m", h.now) == "" {
 		t.Error("planning a window ended the active one")
 	}
 }
@@ -131,7 +131,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 		{"a pause", model.Window{Scope: model.ScopeJob, Name: "j", Pause: true},
 			model.CodeInvalid},
 		{"all with a name", model.Window{Scope: model.ScopeAll, Name: "x"}, model.CodeInvalid},
-		{"a pattern without", model.Window{Scope: model.ScopeJob, Name: "j", Pattern: true},
+		{"a pattern without", model.Window{Scope: model.ScopeJob, Name: "j", IsPattern: true},
 			model.CodeInvalid},
 		{"over before it began", model.Window{
 			Scope: model.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9,
@@ -175,17 +175,17 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 	}
 
 	apply("1")
-	if h.store.View().KeptFrom("web-1", h.now) != "" {
+	if h.store.View().MachineMaintenance("web-1", h.now) != "" {
 		t.Fatal("the wildcard took effect before Rules1")
 	}
 
 	mustAccept(t, h.apply(&Rules1{}))
-	if h.store.View().KeptFrom("web-1", h.now) != "" {
+	if h.store.View().MachineMaintenance("web-1", h.now) != "" {
 		t.Fatal("the wildcard took effect before the files were applied again")
 	}
 
 	apply("2")
-	if h.store.View().KeptFrom("web-1", h.now) == "" {
+	if h.store.View().MachineMaintenance("web-1", h.now) == "" {
 		t.Fatal("web-1 is not under maintenance after the files were applied again")
 	}
 
@@ -194,7 +194,7 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 		On:  model.FileMaintenance{Groups: []string{"g"}},
 		Off: model.FileMaintenance{Machines: []string{"web-*"}},
 	}))
-	if h.store.View().KeptFrom("web-1", h.now) != "" || h.claim("j", t0+1).Skip != model.SkipMaintenance {
+	if h.store.View().MachineMaintenance("web-1", h.now) != "" || h.claim("j", t0+1).Skip != model.SkipMaintenance {
 		t.Errorf("windows = %+v, want web-* lifted and group g under maintenance", h.store.View().Windows())
 	}
 }

@@ -54,15 +54,15 @@ func (s *state) windowsAfterRenames(old *state, oldJobs []model.JobDigest, nowMi
 
 	list := slices.Clone(old.windows.list)
 	for i, w := range old.windows.list {
-		if w.Scope != model.ScopeJob || w.Pattern || !w.IsOpen(nowMillis) {
+		if w.Scope != model.ScopeJob || w.IsPattern || !w.IsOpen(nowMillis) {
 			continue
 		}
 		keys := keysOfRemoved[w.Name]
 		for _, name := range slices.Concat(added[keys[0]], added[keys[1]]) {
 			moved := *w
 			moved.Name = name
-			if w.File {
-				moved.ListedAs = cmp.Or(w.ListedAs, w.Name)
+			if w.FromFiles {
+				moved.FormerJobName = cmp.Or(w.FormerJobName, w.Name)
 			}
 			list[i] = canceledWindow(w, nowMillis)
 			list = append(list, &moved)

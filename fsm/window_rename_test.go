@@ -15,7 +15,7 @@ func (h *harness) assertStoppedJobs(want ...string) {
 	var got []string
 	view := h.store.View()
 	view.Jobs("", func(status model.JobStatus) bool {
-		if view.Keeps(status.Job, h.now) {
+		if view.JobInMaintenance(status.Job, h.now) {
 			got = append(got, status.Job.Name)
 		}
 		return true

@@ -44,7 +44,7 @@ func newWindowSet(list []*model.Window) windowSet {
 func (ws *windowSet) addToIndex(win *model.Window) {
 	sameScope := append(ws.forScope(win.Scope, win.Name), win)
 	ws.byScope.Set(windowsOfScope{scope: win.Scope, name: win.Name, windows: sameScope})
-	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
+	ws.lastOffMillis = max(ws.lastOffMillis, win.CanceledMillis)
 	if needsPatternMatch(win) {
 		ws.patterns = append(ws.patterns, win)
 	}
@@ -55,7 +55,7 @@ func (ws *windowSet) addToIndex(win *model.Window) {
 func needsPatternMatch(w *model.Window) bool {
 	// A canceled window can still block a job's overdue runs. For machines, only active windows matter.
 	isObsolete := w.Scope == model.ScopeMachine && isCanceled(w)
-	return w.Pattern && !isObsolete
+	return w.IsPattern && !isObsolete
 }
 
 // replace swaps oldWindow for newWindow, which must have the same scope and name.
@@ -68,9 +68,9 @@ func (ws *windowSet) replace(oldWindow, newWindow *model.Window) {
 	ws.list = replaceIn(ws.list)
 	sameScope := replaceIn(ws.forScope(newWindow.Scope, newWindow.Name))
 	ws.byScope.Set(windowsOfScope{scope: newWindow.Scope, name: newWindow.Name, windows: sameScope})
-	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
+	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.CanceledMillis)
 
-	if oldWindow.Pattern || newWindow.Pattern {
+	if oldWindow.IsPattern || newWindow.IsPattern {
 		ws.patterns = nil // build a new slice, because views share the old one
 		for _, win := range ws.list {
 			if needsPatternMatch(win) {

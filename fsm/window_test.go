@@ -29,12 +29,12 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 		t.Fatal("a start was granted under maintenance")
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}), model.CodeConflict)
 	if got := h.apply(&LiftWindow{Scope: model.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 
-	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}))
+	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}))
 	if res := h.claim("j", t0+10); res.Skip != model.SkipMaintenance {
 		t.Fatalf("repeated claim = %+v, want the earlier maintenance skip", res) // the tick was already decided
 	}
@@ -210,13 +210,13 @@ func TestWindowsAndRetentionDoNotTriggerReplanning(t *testing.T) {
 	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 0 }), testJob("j"))
 	h.runToEnd("j", 0)
 	var needsReplan bool
-	h.store.opts.Changed = func(c Change) { needsReplan = needsReplan || c.Plan }
+	h.store.opts.OnChange = func(c Change) { needsReplan = needsReplan || c.NeedsReplan }
 	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}})
 	h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "j", Pause: true})
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 1 || needsReplan {
 		t.Errorf("Retain = %+v, replan = %t; want 1 run deleted and no replan", got, needsReplan)
 	}
-	h.applyAsLeader(&PullMarks{To: t0})
+	h.applyAsLeader(&PullMarks{RewindToUnix: t0})
 	if !needsReplan {
 		t.Error("PullMarks did not trigger a replan")
 	}
@@ -233,7 +233,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	activeWindows := func() (names []string) {
 		for _, win := range h.store.state.windows.list {
 			if isWindowActive(win, h.now) {
-				names = append(names, fmt.Sprint(win.Scope, win.Name, win.File))
+				names = append(names, fmt.Sprint(win.Scope, win.Name, win.FromFiles))
 			}
 		}
 		return names
@@ -280,13 +280,13 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 	list := make([]*model.Window, maxStoredWindows+10)
 	for i := range list {
 		list[i] = &model.Window{
-			Scope:      model.ScopeMachine,
-			Name:       fmt.Sprint(i),
-			FromMillis: h.now,
-			OffMillis:  h.now - int64(boolToInt(i >= 5)),
+			Scope:          model.ScopeMachine,
+			Name:           fmt.Sprint(i),
+			FromMillis:     h.now,
+			CanceledMillis: h.now - int64(boolToInt(i >= 5)),
 		}
 	}
-	list[0].OffMillis = 0
+	list[0].CanceledMillis = 0
 	h.store.state.windows = newWindowSet(list)
 	h.apply(&Retain{})
 	if got := h.store.state.windows.list; len(got) != maxStoredWindows || got[0] != list[0] || got[1] != list[11] {
@@ -301,12 +301,13 @@ func TestBeginEpoch(t *testing.T) {
 	ended := h.run(4).EndedMillis
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	v := h.store.View()
-	if v.Epoch() != 2 || v.UnfinishedCount() != 0 || h.jobStatus("a").Mark != t0+50 || h.jobStatus("b").Mark != t0+50 {
+	if v.Epoch() != 2 || v.UnfinishedCount() != 0 || h.jobStatus("a").DecidedThrough != t0+50 ||
+		h.jobStatus("b").DecidedThrough != t0+50 {
 		t.Fatalf("epoch %d, %d unfinished, marks %d and %d; want 2, 0 and both marks at t0+50",
-			v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").Mark, h.jobStatus("b").Mark)
+			v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").DecidedThrough, h.jobStatus("b").DecidedThrough)
 	}
 	for _, ref := range []model.TargetRef{granted, launched, {Run: 2}, {Run: 2, Target: 1}} {
-		if got := h.target(ref); got.State != model.Lost || !got.Presumed || got.Text != "restored" {
+		if got := h.target(ref); got.State != model.Lost || !got.Assumed || got.Text != "restored" {
 			t.Fatalf("target = %+v, want presumed lost with text \"restored\"", got)
 		}
 	}
@@ -315,7 +316,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 
 	// The new epoch begins under maintenance.
-	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}), model.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", IdempotencyKey: "k"}}), model.CodeConflict)
 	if resp := h.report(granted, 1, resultUpdate(1, 0)); !resp.Done {
 		t.Fatalf("report of the grant holder = %+v, want Done", resp)
 	}
@@ -330,7 +331,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.
-	got := h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
+	got := h.apply(&StartRun{Request: model.StartRequest{Job: "a", IdempotencyKey: "k"}}).(RunStarted)
 	if got.Run <= epochRunNumberGap {
 		t.Fatalf("run number = %d, want more than epochRunNumberGap", got.Run)
 	}
@@ -345,9 +346,10 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	h.now = (t0 + 1000) * 1000
 	futureClaim := h.claim("a", t0+1000)
 	h.now = (t0 + 10) * 1000
-	h.applyAsLeader(&PullMarks{To: t0 + 10})
-	if h.jobStatus("a").Mark != t0+10 || h.jobStatus("b").Mark != t0 {
-		t.Fatalf("marks = %d and %d, want t0+10 and t0", h.jobStatus("a").Mark, h.jobStatus("b").Mark)
+	h.applyAsLeader(&PullMarks{RewindToUnix: t0 + 10})
+	if h.jobStatus("a").DecidedThrough != t0+10 || h.jobStatus("b").DecidedThrough != t0 {
+		t.Fatalf("marks = %d and %d, want t0+10 and t0", h.jobStatus("a").DecidedThrough,
+			h.jobStatus("b").DecidedThrough)
 	}
 
 	h.now += 1000
@@ -359,8 +361,8 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	if got := h.claim("a", t0+1000); got != futureClaim {
 		t.Fatalf("claim = %+v, want the tick's existing run", got)
 	}
-	if h.jobStatus("a").Mark != t0+1000 {
-		t.Fatalf("mark = %d, want t0+1000", h.jobStatus("a").Mark)
+	if h.jobStatus("a").DecidedThrough != t0+1000 {
+		t.Fatalf("mark = %d, want t0+1000", h.jobStatus("a").DecidedThrough)
 	}
 }
 
@@ -373,26 +375,26 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 	h.now = (t0 + 100) * 1000
 	futureClaim := h.claim("j", t0+100)
 	h.now = (t0 + 10) * 1000
-	h.applyAsLeader(&PullMarks{To: t0 + 10})
+	h.applyAsLeader(&PullMarks{RewindToUnix: t0 + 10})
 	h.now = (t0 + 200) * 1000
 
 	missed := func(tick int64, count uint64) model.ClaimResult {
 		c := model.Claim{
-			Job:    "j",
-			Digest: h.jobStatus("j").Digest,
-			Tick:   tick,
-			Skip:   model.SkipMissed,
-			Last:   t0 + 130,
-			Count:  count,
+			Job:      "j",
+			Digest:   h.jobStatus("j").Digest,
+			Tick:     tick,
+			Skip:     model.SkipMissed,
+			LastTick: t0 + 130,
+			Count:    count,
 		}
 		return h.applyAsLeader(&ClaimRuns{Claims: []model.Claim{c}}).(ClaimRunsResult).Results[0]
 	}
 
-	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
-		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").Mark)
+	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").DecidedThrough != t0+100 {
+		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").DecidedThrough)
 	}
-	if got := missed(t0+110, 2); got.Outcome != model.ClaimSkipped || h.jobStatus("j").Mark != t0+130 {
-		t.Fatalf("claim = %+v, mark = %d; want a skip and t0+130", got, h.jobStatus("j").Mark)
+	if got := missed(t0+110, 2); got.Outcome != model.ClaimSkipped || h.jobStatus("j").DecidedThrough != t0+130 {
+		t.Fatalf("claim = %+v, mark = %d; want a skip and t0+130", got, h.jobStatus("j").DecidedThrough)
 	}
 }
 

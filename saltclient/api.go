@@ -47,8 +47,8 @@ type APIOptions struct {
 	Password func() (string, error)
 	CAFile   string // PEM file with the CAs to trust; empty means the system's CAs
 	Insecure bool   // skip verification of the endpoint's certificate
-	// Limit is the timeout of one request. The default is 10 seconds.
-	Limit time.Duration
+	// Timeout is the timeout of one request. The default is 10 seconds.
+	Timeout time.Duration
 	// Dial opens connections. If it is nil, the default dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -76,7 +76,7 @@ type API struct {
 // used. If the file can't be read, the client tries again on the next use.
 func NewAPI(opts APIOptions) *API {
 	opts.URL = strings.TrimSuffix(opts.URL, "/")
-	opts.Limit = cmp.Or(opts.Limit, defaultAPITimeout)
+	opts.Timeout = cmp.Or(opts.Timeout, defaultAPITimeout)
 	return &API{
 		opts:          opts,
 		session:       loginSession{lock: make(chan struct{}, 1)},
@@ -113,7 +113,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	// nodegroup, or a general failure. Resolve the target to find the cause.
 	matched, resolveErr := a.Resolve(ctx, p.Target)
 	switch {
-	case errors.Is(resolveErr, ErrExpression):
+	case errors.Is(resolveErr, ErrInvalidExpression):
 		return nil, resolveErr
 	case err != nil: // HTTP 500, and the target is not the cause
 		return nil, err

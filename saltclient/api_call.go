@@ -19,7 +19,7 @@ type apiRequest struct {
 	unknownOutcomeErr error
 	// startDeadline is the latest time to send the call. Zero means no deadline.
 	startDeadline time.Time
-	// timeout limits the call, including any login. Zero means APIOptions.Limit.
+	// timeout limits the call, including any login. Zero means APIOptions.Timeout.
 	timeout time.Duration
 }
 
@@ -33,7 +33,7 @@ func (a *API) call(ctx context.Context, req *apiRequest) error {
 		defer func() { <-a.runnerSlots }()
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(req.timeout, a.opts.Limit))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(req.timeout, a.opts.Timeout))
 	defer cancel()
 
 	var expiredToken string // the token that salt-api rejected in the first attempt

@@ -40,12 +40,12 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 	elapsed := time.Since(start)
 
 	health := a.cachedMasterInfo(ctx)
-	health.Took = elapsed
+	health.ResponseTime = elapsed
 	return health, nil
 }
 
 // cachedMasterInfo returns the master's details, such as its version, and refreshes them if they have expired. Details
-// that can't be fetched are listed in [Health.Notes].
+// that can't be fetched are listed in [Health.Warnings].
 func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	a.mu.Lock()
 	info := a.info // a copy, which stays usable after unlocking
@@ -89,7 +89,7 @@ func (a *API) waitForMasterInfo(ctx context.Context, refreshDone <-chan struct{}
 		defer a.mu.Unlock()
 		return a.info.health
 	case <-ctx.Done():
-		return Health{Notes: masterInfoPendingNote}
+		return Health{Warnings: masterInfoPendingNote}
 	}
 }
 
@@ -110,7 +110,7 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 	}
 
 	var keys struct{ Minions []string }
-	err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
+	err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Timeout, &keys)
 	noteFailure(err, "accepted keys can't be counted: no permission for wheel key.list_all, or no answer")
 	health.Minions = len(keys.Minions)
 
@@ -136,13 +136,13 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		}
 
 		noteFailure(callRunner("salt.cmd", "test.version", &health.Version), "version unknown")
-		noteFailure(callRunner("config.get", "zmq_filtering", &health.Filtered), "zmq_filtering unknown")
+		noteFailure(callRunner("config.get", "zmq_filtering", &health.HasZMQFiltering), "zmq_filtering unknown")
 	}
 
 	if health.Version == "3008.0" || health.Version == "3008.1" {
 		notes = append(notes,
 			"salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")
 	}
-	health.Notes = strings.Join(notes, "; ")
+	health.Warnings = strings.Join(notes, "; ")
 	return health, cacheable
 }

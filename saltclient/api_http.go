@@ -132,7 +132,7 @@ func (a *API) httpClient() (*http.Client, error) {
 			DialContext:            a.opts.Dial,
 			IdleConnTimeout:        idleConnTimeout,
 			MaxIdleConnsPerHost:    8,
-			TLSHandshakeTimeout:    a.opts.Limit, // the timeout of one request
+			TLSHandshakeTimeout:    a.opts.Timeout, // the timeout of one request
 			MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 			TLSClientConfig: &tls.Config{
 				RootCAs:            pool,

@@ -65,7 +65,7 @@ func (a *API) match(ctx context.Context, e TargetExpression) (MatchResult, error
 
 // verifyMatchWithSampleMinion checks whether the candidate minions match the expression e, by testing only the
 // candidate sampleID. The caller must know that either all candidates match or none do, so the result holds all or none
-// of them. The error is ErrExpression if Salt can't evaluate e.
+// of them. The error is ErrInvalidExpression if Salt can't evaluate e.
 //
 // compoundTerm must be e rewritten in Salt's compound syntax.
 func (a *API) verifyMatchWithSampleMinion(
@@ -90,7 +90,7 @@ func (a *API) verifyMatchWithSampleMinion(
 	if !slices.Contains(ids, sampleID) {
 		return MatchResult{}, fmt.Errorf(
 			"%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have",
-			ErrExpression, e.Type, e.Text[0])
+			ErrInvalidExpression, e.Type, e.Text[0])
 	}
 	return MatchResult{}, nil
 }
@@ -123,10 +123,10 @@ func (e TargetExpression) validateForAPI() error {
 	_, isTermType := compoundPrefixes[e.Type]
 	isKnownType := isTermType || e.Type == "list" || e.Type == "compound"
 	if !isKnownType {
-		return fmt.Errorf("%w: target_type %q is not known", ErrExpression, e.Type)
+		return fmt.Errorf("%w: target_type %q is not known", ErrInvalidExpression, e.Type)
 	}
 	if e.Type == "ipcidr" && !isAddressOrNetwork(e.Text[0]) {
-		return fmt.Errorf("%w: ipcidr %q is not an address or network", ErrExpression, e.Text[0])
+		return fmt.Errorf("%w: ipcidr %q is not an address or network", ErrInvalidExpression, e.Text[0])
 	}
 	return nil
 }

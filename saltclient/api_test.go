@@ -61,7 +61,7 @@ func (s *fakeSaltAPI) newClient(opts APIOptions) *API {
 	opts.EAuth = "sharedsecret"
 	opts.User = "sp"
 	opts.Dial = s.dial
-	opts.Limit = cmp.Or(opts.Limit, await.Limit)
+	opts.Timeout = cmp.Or(opts.Timeout, await.Limit)
 	if opts.Password == nil {
 		opts.Password = func() (string, error) { return "hunter2", nil }
 	}
@@ -258,7 +258,7 @@ func TestAPIResolve(t *testing.T) {
 		{expr: listExpr("x", "y"), want: MatchResult{Missing: []string{"x", "y"}}},
 	} {
 		got, err := a.Resolve(t.Context(), c.expr)
-		if errors.Is(err, ErrExpression) != c.wantInvalid || (err != nil) != c.wantInvalid {
+		if errors.Is(err, ErrInvalidExpression) != c.wantInvalid || (err != nil) != c.wantInvalid {
 			t.Errorf("Resolve(%v) = %v, want ErrExpression if invalid and nil otherwise", c.expr, err)
 		}
 		if !slices.Equal(got.Minions, c.want.Minions) || !slices.Equal(got.Missing, c.want.Missing) {
@@ -309,9 +309,9 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 		"empty, known":      {handlers{emptyResponse}, known, ErrOutcomeUnknown, "overloaded"},
 		"empty, expression": {handlers{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
 		"empty, unknown":    {handlers{emptyResponse}, listExpr("x"), nil, ""},
-		"empty, wrong":      {handlers{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
-		"wrong":             {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
-		"500, wrong":        {handlers{respondWith(500, "")}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"empty, wrong":      {handlers{emptyResponse}, newExpr("nodegroup", "nope"), ErrInvalidExpression, ""},
+		"wrong":             {nil, newExpr("pillar_exact", "a:b"), ErrInvalidExpression, "pillar_exact"},
+		"500, wrong":        {handlers{respondWith(500, "")}, newExpr("nodegroup", "nope"), ErrInvalidExpression, ""},
 		"true":              {handlers{respondWith(200, `{"return":[true]}`)}, known, ErrOutcomeUnknown, "bool"},
 		"text": {
 			handlers{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)},
@@ -393,7 +393,7 @@ func TestAPIUnreachableEndpoint(t *testing.T) {
 	}
 	tls := httptest.NewTLSServer(http.NotFoundHandler())
 	defer tls.Close()
-	a = NewAPI(APIOptions{URL: tls.URL, Limit: await.Limit, Password: func() (string, error) { return "", nil }})
+	a = NewAPI(APIOptions{URL: tls.URL, Timeout: await.Limit, Password: func() (string, error) { return "", nil }})
 	if _, err := a.Health(t.Context()); !errors.Is(err, ErrUnreachable) ||
 		!strings.Contains(err.Error(), "certificate") {
 		t.Error(err)
@@ -489,7 +489,7 @@ func TestAPISessions(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newFakeSaltAPI(t)
 			s.queueResponses("/login", hangForever)
-			a := s.newClient(APIOptions{Limit: 100 * time.Millisecond})
+			a := s.newClient(APIOptions{Timeout: 100 * time.Millisecond})
 			if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
 				t.Fatal(err) // nothing can have been published
 			}
@@ -530,7 +530,7 @@ func TestAPIReturns(t *testing.T) {
 	got, err := s.newClient(APIOptions{}).Returns(t.Context(), 1, []string{"a", "b", "c", "d", "e", "x"}, 100)
 	want := []Return{
 		{Minion: "a", Code: 7, Stdout: "o", Stderr: "e"},
-		{Minion: "b", Code: 1, Refused: "ERROR: User 'x' is not available"},
+		{Minion: "b", Code: 1, SaltError: "ERROR: User 'x' is not available"},
 		{Minion: "c", Success: true, Stdout: "true"},
 		{Minion: "d", Success: true, Stdout: "false"},
 		{Minion: "e", Success: true, Stdout: `{"out":"nested"}`},
@@ -605,12 +605,12 @@ func TestAPIHealth(t *testing.T) {
 	a := s.newClient(APIOptions{})
 	for range 2 { // the second call uses the cached details
 		h, err := a.Health(t.Context())
-		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 ||
-			!strings.Contains(h.Notes, "3008.2") || s.callCount("key.list_all") != 1 {
+		if err != nil || h.Version != "3008.1" || !h.HasZMQFiltering || h.Minions != 3 ||
+			!strings.Contains(h.Warnings, "3008.2") || s.callCount("key.list_all") != 1 {
 			t.Fatalf("Health = %+v, %v; want 3008.1, filtered, 3 minions, a 3008.2 note, 1 key listing", h, err)
 		}
 	}
-	a = s.newClient(APIOptions{Limit: 300 * time.Millisecond})
+	a = s.newClient(APIOptions{Timeout: 300 * time.Millisecond})
 	s.queueResponses("test.ping", hangForever) // salt-api is up, but its master is down
 	if _, err := a.Health(t.Context()); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Error(err)
@@ -619,7 +619,7 @@ func TestAPIHealth(t *testing.T) {
 	s.queueResponses("key.list_all", errorPage(401, "Authorization error occurred."))
 	s.queueResponses("config.get", respondWith(200, `{"return":[false]}`))
 	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil ||
-		!strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCacheNote) {
+		!strings.Contains(h.Warnings, "key.list_all") || !strings.Contains(h.Warnings, noDataCacheNote) {
 		t.Errorf("Health = %+v, %v, want notes on key.list_all and the data cache", h, err)
 	}
 	s = newFakeSaltAPI(t) // has only the permissions listed in docs/salt.md
@@ -643,7 +643,7 @@ func TestAPIHealthKeepsDataCacheSettingWhenQueryFails(t *testing.T) {
 	a.info.expires = time.Time{}
 	s.queueResponses("config.get", errorPage(500, "An unexpected error occurred"))
 	h, err := a.Health(t.Context())
-	if err != nil || !strings.Contains(h.Notes, "minion_data_cache unknown") {
+	if err != nil || !strings.Contains(h.Warnings, "minion_data_cache unknown") {
 		t.Fatalf("Health = %+v, %v, want a note on the failed query", h, err)
 	}
 	if ids := a.minionsWithoutGrains(t.Context(), []string{"a"}); ids != nil || s.callCount("cache.grains") != 0 {
@@ -684,7 +684,7 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 	<-requested
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if h := a.cachedMasterInfo(ctx); h.Notes != masterInfoPendingNote {
+	if h := a.cachedMasterInfo(ctx); h.Warnings != masterInfoPendingNote {
 		t.Errorf("info with a canceled context = %+v, want masterInfoPendingNote", h)
 	}
 	checkHealth()
@@ -701,8 +701,10 @@ func TestAPIKeyStatuses(t *testing.T) {
 			`{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],`+
 				`"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
 	s.queueResponses("cache.grains", respondWith(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
-	got, err := s.newClient(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
-	want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}
+	got, err := s.newClient(APIOptions{}).KeyStatuses(t.Context(), []string{"a", "b", "d", "f", "x"})
+	want := map[string]KeyStatus{
+		"a": {Denied: true}, "b": {NoCachedData: true}, "d": {Pending: true}, "f": {Rejected: true},
+	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("unexpected key statuses: %+v, %v", got, err)
 	}

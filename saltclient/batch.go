@@ -166,13 +166,13 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 		}
 		machines = sortUnique(machines)
 		p = Publication{
-			ID:       m.opts.QuestionID(machines), // a Salt job ID that no launch uses
+			ID:       m.opts.NewSaltJobID(machines), // a Salt job ID that no launch uses
 			Target:   TargetExpression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
 			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
 		}
-		if slices.ContainsFunc(launches, func(l *pendingLaunch) bool { return l.publication.Output > 0 }) {
-			p.Output = maxBundleOutputBytes
+		if slices.ContainsFunc(launches, func(l *pendingLaunch) bool { return l.publication.OutputLimit > 0 }) {
+			p.OutputLimit = maxBundleOutputBytes
 		}
 	}
 
@@ -193,5 +193,8 @@ func (p *launchPayload) bundleGroupingKey() string {
 	return strings.Join(fields, "\x00")
 }
 
-// Gathers reports whether concurrent launches may be combined into one Salt job. It implements scheduler.Launcher.
-func (m *Masters) Gathers() bool { return m.opts.Together != nil && m.opts.Together() }
+// CombinesLaunches reports whether concurrent launches may be combined into one Salt job. It implements
+// scheduler.Launcher.
+func (m *Masters) CombinesLaunches() bool {
+	return m.opts.MayCombineLaunches != nil && m.opts.MayCombineLaunches()
+}

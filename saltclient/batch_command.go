@@ -116,7 +116,7 @@ func (g *sameConditionLaunches) writeTemplate(template *strings.Builder) {
 // that launch. r must be a minion's response to a Salt job that starts several launches at once.
 func (r *Return) extractLaunchFailure(launchID model.LaunchID) *Return {
 	// If Salt could not run the script, all launches have failed.
-	if r.Refused != "" {
+	if r.SaltError != "" {
 		return r
 	}
 

@@ -150,7 +150,7 @@ func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
 				const latency = 100 * time.Millisecond
 				hanging := &stubMaster{name: "m1", keys: []string{"a"}, latency: latency, hangs: hangsAtOnce}
 				working := &stubMaster{name: "m2", keys: []string{"a"}, latency: latency}
-				limits := Limits{Publishes: 2} // so that a bundle waits before its call begins
+				limits := Limits{PublishesPerSecond: 2} // so that a bundle waits before its call begins
 				m := newBundlingMasters(limits, hanging, working)
 				start := time.Now()
 				g := publishInTurn(t, m, 30, true)
@@ -214,12 +214,12 @@ func TestLaunchesOfBundleThatHungAreRepeatedTogether(t *testing.T) {
 
 func newBundlingMasters(limits Limits, masters ...Master) *Masters {
 	return NewMasters(Options{
-		Masters:     func() []Master { return masters },
-		Limits:      limits,
-		Publication: newTestStarter().Publication,
-		Together:    func() bool { return true },
-		QuestionID:  func([]string) model.LaunchID { return 5 },
-		Logger:      slog.New(slog.DiscardHandler),
+		Masters:            func() []Master { return masters },
+		Limits:             limits,
+		Publication:        newTestStarter().Publication,
+		MayCombineLaunches: func() bool { return true },
+		NewSaltJobID:       func([]string) model.LaunchID { return 5 },
+		Logger:             slog.New(slog.DiscardHandler),
 	})
 }
 

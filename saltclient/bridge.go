@@ -41,10 +41,10 @@ const (
 
 // BridgeOptions configures a Bridge. Only Logger is required.
 type BridgeOptions struct {
-	Name   string // name of the master; defaults to the host name
-	Python string // Salt's Python interpreter; defaults to the result of FindPython
-	Config string // directory that contains the file "master"; defaults to /etc/salt
-	Logger *slog.Logger
+	Name      string // name of the master; defaults to the host name
+	Python    string // Salt's Python interpreter; defaults to the result of FindPython
+	ConfigDir string // directory that contains the file "master"; defaults to /etc/salt
+	Logger    *slog.Logger
 
 	script   string // replaces bridge.py in tests
 	timeouts bridgeTimeouts
@@ -83,7 +83,7 @@ func NewBridge(opts BridgeOptions) *Bridge {
 		opts.Name, _ = os.Hostname()
 	}
 	opts.Name = cmp.Or(opts.Name, "local")
-	opts.Config = cmp.Or(opts.Config, "/etc/salt")
+	opts.ConfigDir = cmp.Or(opts.ConfigDir, "/etc/salt")
 	opts.script = cmp.Or(opts.script, bridgeScript)
 
 	timeouts := &opts.timeouts

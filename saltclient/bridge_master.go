@@ -42,7 +42,7 @@ var bridgeErrorClasses = map[string]error{
 	"unreachable": ErrUnreachable,
 	"doubtful":    ErrOutcomeUnknown,
 	"denied":      ErrDenied,
-	"expression":  ErrExpression,
+	"expression":  ErrInvalidExpression,
 	"nokey":       ErrNoKey,
 }
 
@@ -68,7 +68,7 @@ func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, 
 func (e TargetExpression) validate() error {
 	allowsMultiple := e.Type == "list" || e.Type == "compound"
 	if len(e.Text) == 0 || (len(e.Text) > 1 && !allowsMultiple) {
-		return fmt.Errorf("%w: target_type %s can't have %d expressions", ErrExpression, e.Type, len(e.Text))
+		return fmt.Errorf("%w: target_type %s can't have %d expressions", ErrInvalidExpression, e.Type, len(e.Text))
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 		"text":   p.Target.textForSalt(),
 		"fun":    p.Function,
 		"kwarg":  p.Kwargs,
-		"output": p.Output,
+		"output": p.OutputLimit,
 	}
 	if !p.Deadline.IsZero() {
 		fields["expires"] = p.Deadline
@@ -141,7 +141,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 
 	for _, target := range ping.splitIntoSaltTargets() {
 		// Output must be positive, or bridge.py would not forward the replies.
-		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", Output: 1})
+		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", OutputLimit: 1})
 		if err != nil {
 			return err
 		}
@@ -259,7 +259,9 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	if err := b.query(ctx, "health", map[string]any{}, &resp); err != nil {
 		return Health{}, err
 	}
-	health := Health{Version: resp.Salt, Took: time.Since(start), Filtered: resp.Filtered, Minions: resp.Keys}
+	health := Health{
+		Version: resp.Salt, ResponseTime: time.Since(start), HasZMQFiltering: resp.Filtered, Minions: resp.Keys,
+	}
 	health.HasPillarCache = resp.PillarCache
 
 	var notes []string
@@ -275,7 +277,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	if !resp.DataCache {
 		notes = append(notes, noDataCacheNote)
 	}
-	health.Notes = strings.Join(notes, "; ")
+	health.Warnings = strings.Join(notes, "; ")
 	return health, nil
 }
 

@@ -123,7 +123,7 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 	defer scriptReader.Close()
 
 	// Python reads the script from file descriptor 3, which is the first of ExtraFiles.
-	p.cmd = exec.Command(p.python, "/dev/fd/3", p.bridge.opts.Config)
+	p.cmd = exec.Command(p.python, "/dev/fd/3", p.bridge.opts.ConfigDir)
 	p.cmd.Env = bridgeEnvironment(os.Environ())
 	p.cmd.Dir = "/"
 	p.cmd.ExtraFiles = []*os.File{scriptReader}

@@ -43,7 +43,7 @@ type rawMinionReturn struct {
 // decode converts a minion's result from Salt's JSON format to a Return.
 func (r rawMinionReturn) decode() Return {
 	succeeded := r.Success == nil || *r.Success // a missing flag counts as success
-	out := Return{Minion: r.Minion, Success: succeeded, LeftOut: r.LeftOut}
+	out := Return{Minion: r.Minion, Success: succeeded, OmittedBytes: r.LeftOut}
 	if r.Code != nil {
 		out.Code = *r.Code
 	}
@@ -51,7 +51,7 @@ func (r rawMinionReturn) decode() Return {
 	// A string is Salt's error message (Refused) if the job failed, and the function's output otherwise.
 	if text, isString := decodeJSONString(r.Return); isString {
 		if out.Code != 0 || !out.Success {
-			out.Refused = text
+			out.SaltError = text
 		} else {
 			out.Stdout = text
 		}

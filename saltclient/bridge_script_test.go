@@ -75,7 +75,7 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, "")
 	for _, key := range []string{"first", "second"} {
 		waitForBridgeStart(t, b)
-		if err := os.WriteFile(filepath.Join(b.opts.Config, "key"), []byte(key), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(b.opts.ConfigDir, "key"), []byte(key), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 20 { // enough calls to use every publisher thread
@@ -87,23 +87,23 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 	}
 }
 
-// Returns are truncated to Publication.Output, whether they come from the event bus or the job cache. If Output is 0,
-// the bridge forwards no return.
+// Returns are truncated to Publication.OutputLimit, whether they come from the event bus or the job cache. If
+// OutputLimit is 0, the bridge forwards no return.
 func TestBridgeTruncatesReturns(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, `
 def run_job(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "äöü" * 10, "stderr": ""}
 def bus_event(minion, data): return data if minion != "m2" else None
 `)
 	waitForBridgeStart(t, b)
-	p := &Publication{ID: 7, Target: listExpr("m1", "m2", "m3"), Function: "cmd.run_all", Output: 9}
+	p := &Publication{ID: 7, Target: listExpr("m1", "m2", "m3"), Function: "cmd.run_all", OutputLimit: 9}
 	if _, err := b.Publish(await.Context(t), p); err != nil {
 		t.Fatal(err)
 	}
-	want := Return{Success: true, Stdout: "äöüä", LeftOut: 52}
+	want := Return{Success: true, Stdout: "äöüä", OmittedBytes: 52}
 	var got []Return
 	await.True(t, "both returns", func() bool {
 		var err error
-		if got, err = b.Returns(await.Context(t), p.ID, []string{"m2", "m1"}, p.Output); err != nil {
+		if got, err = b.Returns(await.Context(t), p.ID, []string{"m2", "m1"}, p.OutputLimit); err != nil {
 			t.Fatal(err)
 		}
 		return len(got) >= 2
@@ -136,7 +136,7 @@ def bus_event(minion, data):
     return data if is_ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
 `)
 	waitForBridgeStart(t, b)
-	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", Output: 9}
+	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", OutputLimit: 9}
 	if _, err := b.Publish(await.Context(t), p); err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ def bus_event(minion, data):
 	if err := b.Ping(await.Context(t), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.Output); err != nil ||
+	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.OutputLimit); err != nil ||
 		len(got) != 1 || got[0].Stdout != "whole" {
 		t.Errorf("Returns = %+v, %v, want one with stdout \"whole\"", got, err)
 	}
@@ -217,7 +217,7 @@ os.utime(config_dir + "/minions", (1e9, 1e9))
 		}
 	}
 	assertMatches("m1", "read 1")
-	dir := filepath.Join(b.opts.Config, "minions")
+	dir := filepath.Join(b.opts.ConfigDir, "minions")
 	err := errors.Join(
 		os.Mkdir(filepath.Join(dir, "m2"), 0o755),
 		os.Chtimes(dir, time.Time{}, time.Unix(1_100_000_000, 0)),
@@ -256,7 +256,7 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 `)
 	waitForBridgeStart(t, b)
 	writeGrains := func(i int, role string) {
-		dir := filepath.Join(b.opts.Config, "minions", fmt.Sprintf("m%02d", i))
+		dir := filepath.Join(b.opts.ConfigDir, "minions", fmt.Sprintf("m%02d", i))
 		text := fmt.Sprintf(`{"grains": {"n": "%d", "odd": "%d", "role": %q}, "pillar": {}}`, i, i%2, role)
 		err := errors.Join(
 			os.MkdirAll(dir, 0o755),
@@ -279,7 +279,7 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 	}
 	assertMaxReads := func(maxReads int) {
 		t.Helper()
-		if text, err := os.ReadFile(filepath.Join(b.opts.Config, "reads")); err != nil || len(text) > maxReads {
+		if text, err := os.ReadFile(filepath.Join(b.opts.ConfigDir, "reads")); err != nil || len(text) > maxReads {
 			t.Errorf("%d reads, want at most %d, %v", len(text), maxReads, err)
 		}
 	}
@@ -310,12 +310,13 @@ salt.client.LocalClient = LocalClient
 `)
 	waitForBridgeStart(t, b)
 	p := &Publication{
-		ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond),
+		ID: 7, Target: allMinions, Function: "cmd.run_all", OutputLimit: 9,
+		Deadline: time.Now().Add(300 * time.Millisecond),
 	}
 	if got, err := b.Publish(await.Context(t), p); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Publish = %v, %v, want ErrUnreachable", got, err)
 	}
-	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.Output); err != nil ||
+	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.OutputLimit); err != nil ||
 		len(got) > 0 {
 		t.Errorf("Returns = %+v, %v, want none because nothing was published", got, err)
 	}
@@ -336,7 +337,7 @@ master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1, minion_data_cache=False)
 `)
 	waitForBridgeStart(t, b)
-	if h, err := b.Health(await.Context(t)); err != nil || h.Notes != noDataCacheNote || h.Minions != 3 {
+	if h, err := b.Health(await.Context(t)); err != nil || h.Warnings != noDataCacheNote || h.Minions != 3 {
 		t.Errorf("Health = %+v, %v, want 3 minions and noDataCacheNote", h, err)
 	}
 }
@@ -389,11 +390,11 @@ master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cache_driver": "mmap_key"})
 `} {
 		b := startBridgeWithFakeSalt(t, patch+driver)
-		got, err := b.Standings(await.Context(t), []string{
+		got, err := b.KeyStatuses(await.Context(t), []string{
 			"m1", "m2", "new", "bad", "none", "../master", "",
 		})
 		want := map[string]KeyStatus{
-			"m1": {Blank: true}, "m2": {Denied: true, NoPillar: true},
+			"m1": {NoCachedData: true}, "m2": {Denied: true, NoPillar: true},
 			"new": {Pending: true}, "bad": {Rejected: true},
 		}
 		if err != nil || !maps.Equal(got, want) {
@@ -419,7 +420,7 @@ os.makedirs(config_dir + "/groups")
 open(config_dir + "/groups/a", "w").close()
 `)
 	waitForBridgeStart(t, b)
-	if err := os.WriteFile(filepath.Join(b.opts.Config, "groups", "a"), []byte("m1"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(b.opts.ConfigDir, "groups", "a"), []byte("m1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	// The bridge checks the files once per second.

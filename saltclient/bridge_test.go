@@ -72,7 +72,7 @@ func startImpatientBridge(t *testing.T, script string) *Bridge {
 func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
 	python := testenv.RequireProgram(t, *bridgePython)
-	opts := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+	opts := BridgeOptions{Name: "m", Python: python, ConfigDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		script: script}
 	opts.timeouts = timeouts
 	opts.timeouts.restartDelay = 10 * time.Millisecond
@@ -99,7 +99,7 @@ func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script strin
 
 // bridgePIDs returns the IDs of all processes that b has started.
 func bridgePIDs(b *Bridge) []int {
-	text, _ := os.ReadFile(filepath.Join(b.opts.Config, "pids"))
+	text, _ := os.ReadFile(filepath.Join(b.opts.ConfigDir, "pids"))
 	var out []int
 	for _, f := range strings.Fields(string(text)) {
 		pid, _ := strconv.Atoi(f)
@@ -375,7 +375,7 @@ for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 	for class, want := range map[string]error{
 		"unreachable": ErrUnreachable,
 		"denied":      ErrDenied,
-		"expression":  ErrExpression,
+		"expression":  ErrInvalidExpression,
 		"nokey":       ErrNoKey,
 		"doubtful":    ErrOutcomeUnknown,
 		"failed":      ErrOutcomeUnknown,
@@ -392,7 +392,7 @@ for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
 	for _, e := range []TargetExpression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
-		if _, err := b.Resolve(await.Context(t), e); !errors.Is(err, ErrExpression) {
+		if _, err := b.Resolve(await.Context(t), e); !errors.Is(err, ErrInvalidExpression) {
 			t.Errorf("Resolve(%v) = %v, want ErrExpression", e, err)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 
 func newTestCheckup() *WrapperCheck {
 	return &WrapperCheck{
-		Wrapper:  "/opt/sp wrapper",
-		Cluster:  "0b7e5c1e",
-		Identity: model.IdentitySaltKey,
-		Pin:      launchPin,
-		URLs:     []string{"wss://10.0.0.1:8889"},
+		WrapperPath:  "/opt/sp wrapper",
+		Cluster:      "0b7e5c1e",
+		IdentityMode: model.IdentitySaltKey,
+		Pin:          launchPin,
+		URLs:         []string{"wss://10.0.0.1:8889"},
 	}
 }
 
@@ -31,7 +31,7 @@ func TestCheckupCommand(t *testing.T) {
 		t.Errorf("got %+v\nwant %s", p, want)
 	}
 	byToken := newTestCheckup()
-	byToken.Identity = model.IdentityToken
+	byToken.IdentityMode = model.IdentityToken
 	if p, err = byToken.Publication(); err != nil || strings.Contains(p.Kwargs["cmd"].(string), "--key") {
 		t.Errorf("publication with token identity = %+v, %v, want no --key", p, err)
 	}
@@ -39,8 +39,8 @@ func TestCheckupCommand(t *testing.T) {
 
 func TestCheckupRejectsInvalidValues(t *testing.T) {
 	for name, invalidate := range map[string]func(*WrapperCheck){
-		"template in the path": func(c *WrapperCheck) { c.Wrapper = "/opt/{{ x }}" },
-		"relative path":        func(c *WrapperCheck) { c.Wrapper = "sp_wrapper" },
+		"template in the path": func(c *WrapperCheck) { c.WrapperPath = "/opt/{{ x }}" },
+		"relative path":        func(c *WrapperCheck) { c.WrapperPath = "sp_wrapper" },
 		"no gateway":           func(c *WrapperCheck) { c.URLs = nil },
 		"blank in a gateway":   func(c *WrapperCheck) { c.URLs = []string{"wss://a b"} },
 		"no pin":               func(c *WrapperCheck) { c.Pin = "" },

@@ -51,13 +51,13 @@ type masterConnection struct {
 }
 
 func newMasterConnection(limits Limits) *masterConnection {
-	publishBurst := max(1, int(limits.Publishes/2)) // half a second's worth
+	publishBurst := max(1, int(limits.PublishesPerSecond/2)) // half a second's worth
 	c := &masterConnection{
 		publishSlots:   make(chan struct{}, limits.InFlight),
 		querySlots:     make(chan struct{}, limits.InFlight),
 		stateSince:     time.Now(),
-		publishLimiter: rate.NewLimiter(rate.Limit(limits.Publishes), publishBurst),
-		byteLimiter:    rate.NewLimiter(rate.Limit(limits.Bytes), limits.Bytes),
+		publishLimiter: rate.NewLimiter(rate.Limit(limits.PublishesPerSecond), publishBurst),
+		byteLimiter:    rate.NewLimiter(rate.Limit(limits.BytesPerSecond), limits.BytesPerSecond),
 		failing:        make(chan struct{}),
 	}
 	c.keys.read = c.readKeys

@@ -12,16 +12,16 @@ import (
 
 // MasterState is the status of a master as shown to operators.
 type MasterState struct {
-	Name     string
-	Health   Health    // from the last successful health check; zero before the first
-	Failing  string    // text of Err; empty if the master works
-	Err      error     // wraps one of this package's error classes; nil if the master works
-	Unasked  bool      // the master has neither succeeded nor failed yet
-	Silent   bool      // the master works, but no minion replies through it; only the leader checks this
-	NewKey   bool      // the master's own key has changed since a minion last replied
-	Since    time.Time // when the master last started or stopped failing
-	Waiting  int       // number of calls that are waiting because of Limits
-	InFlight int       // number of publishes and queries in progress
+	Name            string
+	Health          Health    // from the last successful health check; zero before the first
+	ErrText         string    // text of Err; empty if the master works
+	Err             error     // wraps one of this package's error classes; nil if the master works
+	IsUnchecked     bool      // the master has neither succeeded nor failed yet
+	NoMinionReplies bool      // the master works, but no minion replies through it; only the leader checks this
+	KeyChanged      bool      // the master's own key has changed since a minion last replied
+	Since           time.Time // when the master last started or stopped failing
+	QueuedCalls     int       // number of calls that are waiting because of Limits
+	InFlight        int       // number of publishes and queries in progress
 }
 
 // state returns the master's current status.
@@ -29,19 +29,19 @@ func (c *masterConnection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	state := MasterState{
-		Name:     c.master.Name(),
-		Health:   c.health,
-		Since:    c.stateSince,
-		Waiting:  int(c.waitingCalls.Load()),
-		InFlight: len(c.publishSlots) + len(c.querySlots),
-		Unasked:  !c.contacted,
+		Name:        c.master.Name(),
+		Health:      c.health,
+		Since:       c.stateSince,
+		QueuedCalls: int(c.waitingCalls.Load()),
+		InFlight:    len(c.publishSlots) + len(c.querySlots),
+		IsUnchecked: !c.contacted,
 	}
 	if c.err != nil {
-		state.Failing = c.err.Error()
+		state.ErrText = c.err.Error()
 		state.Err = c.err
 	} else {
-		state.Silent = c.reachability.allMinionsUnreachable()
-		state.NewKey = c.reachability.masterKeyChanged
+		state.NoMinionReplies = c.reachability.allMinionsUnreachable()
+		state.KeyChanged = c.reachability.masterKeyChanged
 	}
 	return state
 }
@@ -87,7 +87,7 @@ func (c *masterConnection) callAndTrackHealth(
 
 // indicatesHealthyMaster reports whether err is nil or an error that a healthy master can return.
 func indicatesHealthyMaster(err error) bool {
-	return err == nil || errors.Is(err, ErrNoKey) || errors.Is(err, ErrExpression)
+	return err == nil || errors.Is(err, ErrNoKey) || errors.Is(err, ErrInvalidExpression)
 }
 
 // recordHealthCheck updates the master's state from the result of a health check.

@@ -13,11 +13,12 @@ import (
 
 // Limits restricts the load on each master. A zero field selects the default.
 type Limits struct {
-	// Publishes is the maximum number of publishes per second. The default of 200 is twice the capacity of a master
-	// with two cores.
-	Publishes float64
-	// Bytes is the maximum number of bytes per second sent to minions. The default of 1 GiB fills a 10 Gbit/s link.
-	Bytes int
+	// PublishesPerSecond is the maximum number of publishes per second. The default of 200 is twice the capacity of a
+	// master with two cores.
+	PublishesPerSecond float64
+	// BytesPerSecond is the maximum number of bytes per second sent to minions. The default of 1 GiB fills a 10 Gbit/s
+	// link.
+	BytesPerSecond int
 	// InFlight is the maximum number of concurrent publishes. The same limit applies separately to other requests. The
 	// default is 8.
 	InFlight int
@@ -25,9 +26,9 @@ type Limits struct {
 
 func (limits Limits) withDefaults() Limits {
 	return Limits{
-		Publishes: cmp.Or(limits.Publishes, 200),
-		Bytes:     cmp.Or(limits.Bytes, 1<<30),
-		InFlight:  cmp.Or(limits.InFlight, 8),
+		PublishesPerSecond: cmp.Or(limits.PublishesPerSecond, 200),
+		BytesPerSecond:     cmp.Or(limits.BytesPerSecond, 1<<30),
+		InFlight:           cmp.Or(limits.InFlight, 8),
 	}
 }
 
@@ -107,7 +108,7 @@ func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 	// Normally, all minions receive p, even those that don't match the target. If the target is a list and Salt's
 	// zmq_filtering option is on, only the listed minions do.
 	receivers := health.Minions
-	if health.Filtered && p.Target.Type == "list" {
+	if health.HasZMQFiltering && p.Target.Type == "list" {
 		receivers = len(p.Target.Text)
 	}
 	return p.size() * max(1, receivers)

@@ -170,7 +170,7 @@ func (m *Masters) lookUpCaches(ctx context.Context, e TargetExpression) cacheLoo
 	lookups := make(cacheLookups)
 	for _, reply := range fanOutToConnections(ctx, conns, uncachedMasterMatchWait, lookUp) {
 		if reply.err != nil {
-			reply.value = cacheLookup{hasFailed: !errors.Is(reply.err, ErrExpression)}
+			reply.value = cacheLookup{hasFailed: !errors.Is(reply.err, ErrInvalidExpression)}
 		}
 		lookups[reply.conn.getMaster().Name()] = reply.value
 	}

@@ -37,7 +37,7 @@ type disputeMemory struct {
 // disputesOfTargets is the record for one target expression.
 type disputesOfTargets struct {
 	byMachine  map[string]*dispute
-	searchedAt time.Time // see Masters.SearchForHolders
+	searchedAt time.Time // see Masters.SearchForUnmatchedSuspects
 }
 
 // dispute is the record for one machine and one target expression.
@@ -165,8 +165,8 @@ func (mem *disputeMemory) describeDisputes(e TargetExpression) map[string]string
 	return texts
 }
 
-// TargetsMinionData reports whether the job's targets depend on grains or pillar.
-func (m *Masters) TargetsMinionData(job *model.Job) bool {
+// MatchesByMinionData reports whether the job's targets depend on grains or pillar.
+func (m *Masters) MatchesByMinionData(job *model.Job) bool {
 	return m.expand(jobTargetExpression(job)).hasDataTerm()
 }
 
@@ -181,8 +181,8 @@ func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	})
 }
 
-// SettleAhead implements scheduler.DisputeSettler.
-func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
+// PrepareRulings implements scheduler.DisputeSettler.
+func (m *Masters) PrepareRulings(ctx context.Context, job *model.Job) {
 	e := jobTargetExpression(job)
 	var machines []string
 	m.disputes.mu.Lock()
@@ -195,8 +195,8 @@ func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 	m.settle(ctx, e, sortUnique(machines), targeting.FoundByMatch, rulingRefreshLead, func(string, targeting.Ruling) {})
 }
 
-// Settle implements scheduler.DisputeSettler.
-func (m *Masters) Settle(
+// RuleOnSuspects implements scheduler.DisputeSettler.
+func (m *Masters) RuleOnSuspects(
 	ctx context.Context, job *model.Job, machines []string, cause targeting.Suspicion,
 	report func(string, targeting.Ruling),
 ) {

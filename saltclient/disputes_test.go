@@ -25,7 +25,7 @@ func TestMatchWithoutSuspectCallsNoMinion(t *testing.T) {
 		s := newSite(t, "db1", "db2")
 
 		s.assertMachines("G@role:db", "db1 db2")
-		s.SettleAhead(t.Context(), compoundJob("G@role:db"))
+		s.PrepareRulings(t.Context(), compoundJob("G@role:db"))
 
 		if count := s.countPublishes(); count > 0 {
 			t.Errorf("%d jobs were published", count)
@@ -42,7 +42,7 @@ func TestSearchForHoldersSlowsDownWhileMasterStaysDown(t *testing.T) {
 			before := working.CallCount("publish")
 			for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(10 * time.Second) {
 				s.assertMachines("G@role:db", "db1 db2")
-				s.SearchForHolders(t.Context(), compoundJob("G@role:db"))
+				s.SearchForUnmatchedSuspects(t.Context(), compoundJob("G@role:db"))
 			}
 			return working.CallCount("publish") - before
 		}
@@ -83,7 +83,7 @@ func TestDeclineOfMinionThatCannotBeAskedFailsUnlessMastersRefuseIt(t *testing.T
 			masters := saltclient.NewMasters(saltclient.Options{Masters: listMasters})
 			var got targeting.Ruling
 
-			masters.Settle(t.Context(), compoundJob("G@role:db"), []string{machine}, targeting.Declined,
+			masters.RuleOnSuspects(t.Context(), compoundJob("G@role:db"), []string{machine}, targeting.Declined,
 				func(_ string, ruling targeting.Ruling) { got = ruling })
 
 			if suspects := masters.FindSuspects(compoundJob("G@role:db"), []string{machine}); len(suspects) > 0 {
@@ -102,7 +102,7 @@ func (s *site) settleAll(machines ...string) (rulings map[string]targeting.Rulin
 	s.Resolve(s.t.Context(), *job, nil, false)
 	rulings, took = map[string]targeting.Ruling{}, map[string]time.Duration{}
 	var mu sync.Mutex
-	s.Settle(s.t.Context(), job, s.FindSuspects(job, machines), targeting.FoundByMatch,
+	s.RuleOnSuspects(s.t.Context(), job, s.FindSuspects(job, machines), targeting.FoundByMatch,
 		func(machine string, ruling targeting.Ruling) {
 			mu.Lock()
 			defer mu.Unlock()

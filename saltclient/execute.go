@@ -19,7 +19,7 @@ import (
 // Without a wrapper, the node learns about the command only through Salt: it fetches the minion's result (see
 // execute_results.go), and calls Salt's saltutil functions to find or stop the command.
 
-// CanExecute implements scheduler.DirectLauncher. Salt can run a command without a wrapper.
+// CanExecute implements scheduler.WrapperlessLauncher. Salt can run a command without a wrapper.
 func (m *Masters) CanExecute() bool { return true }
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
@@ -113,7 +113,7 @@ func isDefinitelyNotPublished(err error) bool {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return false
 	}
-	return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression)
+	return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrInvalidExpression)
 }
 
 // wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
@@ -154,12 +154,12 @@ func wrapperlessPublication(launch *model.Launch, job *model.Job, deadline time.
 
 	// Use cmd.run_all, because cmd.run returns exit code 0 for a command that was killed at its timeout.
 	return Publication{
-		ID:       launch.ID,
-		Target:   target,
-		Function: "cmd.run_all",
-		Kwargs:   kwargs,
-		Deadline: deadline,
-		Output:   jobOutputLimit(job),
+		ID:          launch.ID,
+		Target:      target,
+		Function:    "cmd.run_all",
+		Kwargs:      kwargs,
+		Deadline:    deadline,
+		OutputLimit: jobOutputLimit(job),
 	}
 }
 
@@ -187,9 +187,9 @@ func jobOutputLimit(job *model.Job) int {
 	return int(min(job.OutputLimit, maxOutputBytes))
 }
 
-// Running returns the machines that are still running a launch's command. It calls saltutil.find_job through every
+// FindRunning returns the machines that are still running a launch's command. It calls saltutil.find_job through every
 // master. An error means that the machines could not be queried.
-func (m *Masters) Running(
+func (m *Masters) FindRunning(
 	ctx context.Context, launch *model.Launch, machines []string,
 ) (running []string, err error) {
 	replies, err := m.callSaltutilForLaunch(ctx, "saltutil.find_job", launch.ID, machines)
@@ -199,7 +199,7 @@ func (m *Masters) Running(
 	for _, machine := range machines {
 		// find_job returns a description of the job while it runs, and an empty object otherwise.
 		reply, replied := replies[machine]
-		describesJob := reply.Refused == "" && reply.Stdout != "" && reply.Stdout != "{}"
+		describesJob := reply.SaltError == "" && reply.Stdout != "" && reply.Stdout != "{}"
 		if replied && describesJob {
 			running = append(running, machine)
 		}
@@ -221,8 +221,8 @@ func (m *Masters) Stop(ctx context.Context, launch *model.Launch, machines []str
 	return err
 }
 
-// errNoQueryID is returned when minions can't be queried, because no function to generate job IDs (Options.QuestionID)
-// is set.
+// errNoQueryID is returned when minions can't be queried, because no function to generate job IDs
+// (Options.NewSaltJobID) is set.
 var errNoQueryID = errors.New("querying minions is not configured")
 
 // callSaltutilForLaunch calls a function such as saltutil.find_job on the given machines, and passes it the launch's
@@ -230,10 +230,10 @@ var errNoQueryID = errors.New("querying minions is not configured")
 func (m *Masters) callSaltutilForLaunch(
 	ctx context.Context, function string, launchID model.LaunchID, machines []string,
 ) (map[string]Reply, error) {
-	if m.opts.QuestionID == nil {
+	if m.opts.NewSaltJobID == nil {
 		return nil, errNoQueryID
 	}
 	kwargs := map[string]any{"jid": launchID.String()}
-	p := Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}
+	p := Publication{ID: m.opts.NewSaltJobID(machines), Function: function, Kwargs: kwargs}
 	return m.QueryMinions(ctx, p, machines)
 }

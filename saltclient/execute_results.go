@@ -12,7 +12,8 @@ import (
 // This file fetches the results of commands that Salt ran directly, without the wrapper. It replaces Salt's less
 // helpful error messages with ones that name the cause.
 
-// slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
+// slowMasterResultsWait is how long [Masters.FetchResults] waits for the other masters after the first one has
+// responded.
 const slowMasterResultsWait = 500 * time.Millisecond
 
 // maxSaltErrorBytes limits how much of a Salt error is stored in the replicated state. The full text is stored as the
@@ -27,9 +28,9 @@ const trimmedValue = "VALUE_TRIMMED"
 const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
 	"print less, or raise that setting on the minion and the master"
 
-// Returned returns the results that the masters have received so far for a command started by Execute. It waits only
-// briefly for slow masters. If several masters have a result from the same machine, the first response wins.
-func (m *Masters) Returned(
+// FetchResults returns the results that the masters have received so far for a command started by Execute. It waits
+// only briefly for slow masters. If several masters have a result from the same machine, the first response wins.
+func (m *Masters) FetchResults(
 	ctx context.Context, launch *model.Launch, job *model.Job,
 ) ([]model.WrapperlessResult, error) {
 	conns := m.connectionsHealthyFirst()
@@ -84,18 +85,18 @@ func (r Return) toWrapperlessResult(shell string) model.WrapperlessResult {
 	}
 
 	out := model.WrapperlessResult{
-		Machine:  r.Minion,
-		Code:     r.Code,
-		TimedOut: r.TimedOut,
-		Output:   []byte(r.Stdout + r.Stderr),
-		LeftOut:  r.LeftOut, // bytes cut from the output
+		Machine:      r.Minion,
+		Code:         r.Code,
+		TimedOut:     r.TimedOut,
+		Output:       []byte(r.Stdout + r.Stderr),
+		LeftOutBytes: r.OmittedBytes, // bytes cut from the output
 	}
 
 	// r.Refused holds Salt's error message if Salt could not run the command at all. It then replaces the output.
 	if shell != "" {
-		r.Refused = shortenShellStartError(shell, r.Refused)
+		r.SaltError = shortenShellStartError(shell, r.SaltError)
 	}
-	if r.Refused == "" {
+	if r.SaltError == "" {
 		return out
 	}
 	if out.Code == 0 {
@@ -103,10 +104,10 @@ func (r Return) toWrapperlessResult(shell string) model.WrapperlessResult {
 	}
 	if r.IsWindowsShellMissing() { // one kind of error in r.Refused
 		out.Text = missingShellMessage(shell)
-		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
+		out.Output = []byte(r.SaltError + "\n" + out.Text) // summaries show the last line
 	} else {
-		out.Text = "salt: " + truncateSaltError(r.Refused)
-		out.Output = []byte(r.Refused)
+		out.Text = "salt: " + truncateSaltError(r.SaltError)
+		out.Output = []byte(r.SaltError)
 	}
 	return out
 }

@@ -22,7 +22,7 @@ import (
 func newExecutingMasters(fakes ...*salttest.FakeMaster) *saltclient.Masters {
 	lastID := model.LaunchID(0)
 	return saltclient.NewMasters(saltclient.Options{Logger: slog.New(slog.DiscardHandler),
-		QuestionID: func([]string) model.LaunchID { lastID++; return lastID },
+		NewSaltJobID: func([]string) model.LaunchID { lastID++; return lastID },
 		Masters: func() []saltclient.Master {
 			var out []saltclient.Master
 			for _, f := range fakes {
@@ -110,8 +110,8 @@ func TestExecuteOverRateLimit(t *testing.T) {
 			t.Errorf("%d late, %d published after %s; want at least 400 late, 1000 in total, within 2s",
 				n, one.CallCount("publish"), time.Since(start))
 		}
-		if s := m.States()[0]; s.Failing != "" {
-			t.Errorf("a healthy master is reported as failing: %s", s.Failing)
+		if s := m.States()[0]; s.ErrText != "" {
+			t.Errorf("a healthy master is reported as failing: %s", s.ErrText)
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestReturned(t *testing.T) {
 				"a": {Success: true, Stdout: "hi\n"},
 				"b": {Code: 7, Stdout: "no\n"},
 				"c": {Code: 1, TimedOut: true, Success: true, Stdout: "Timed out"},
-				"d": {Refused: "ERROR: User 'x' is not available\nmore"},
+				"d": {SaltError: "ERROR: User 'x' is not available\nmore"},
 			}[minion]
 		})
 		fleet.UpdateMinion("b", func(m *salttest.Minion) { m.Masters, m.DuplicateReplies = []string{"two"}, true })
@@ -199,13 +199,13 @@ func TestReturned(t *testing.T) {
 		// no return.
 		two.InjectFault(salttest.Fault{Hang: true})
 		start := time.Now()
-		got, err := m.Returned(t.Context(), launch, &model.Job{})
+		got, err := m.FetchResults(t.Context(), launch, &model.Job{})
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) || time.Since(start) > time.Second {
 			t.Errorf("Returned took %s (want at most 1s), error %v\n got %v\nwant %v",
 				time.Since(start), err, got, want)
 		}
 		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if _, err := m.Returned(t.Context(), launch, &model.Job{}); err == nil {
+		if _, err := m.FetchResults(t.Context(), launch, &model.Job{}); err == nil {
 			t.Error("Returned succeeded although no master answered")
 		}
 	})
@@ -224,7 +224,7 @@ func TestRunningAndStop(t *testing.T) {
 		fleet.UpdateMinion("c", func(m *salttest.Minion) { m.Down = true })
 		one := fleet.NewMaster("one")
 		m, launch := newExecutingMasters(one), &model.Launch{ID: model.LaunchIDAt(time.Now())}
-		got, err := m.Running(timeoutContext(t, 3*time.Second), launch, []string{"a", "b", "c", "d"})
+		got, err := m.FindRunning(timeoutContext(t, 3*time.Second), launch, []string{"a", "b", "c", "d"})
 		if err != nil || !slices.Equal(got, []string{"a"}) {
 			t.Errorf("Running = %v, %v, want [a]", got, err)
 		}
@@ -239,7 +239,7 @@ func TestRunningAndStop(t *testing.T) {
 			t.Errorf("calls = %v, want %v", calls, want)
 		}
 		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if _, err := m.Running(timeoutContext(t, time.Second), launch, []string{"a"}); err == nil {
+		if _, err := m.FindRunning(timeoutContext(t, time.Second), launch, []string{"a"}); err == nil {
 			t.Error("Running succeeded although no master was reachable")
 		}
 	})
@@ -260,7 +260,7 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 		}
 		one := fleet.NewMaster("one")
 		m, launch := newExecutingMasters(one), &model.Launch{ID: model.LaunchIDAt(time.Now())}
-		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
+		if got, err := m.FindRunning(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
 			!slices.Equal(got, all[1:]) {
 			t.Errorf("Running = %d minions, %v, want all but the one that is down", len(got), err)
 		}
@@ -269,7 +269,7 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 			t.Errorf("Stop reached %d minions, %v, want all but the one that is down", len(fleet.Executions(2)), err)
 		}
 		one.InjectFault(salttest.Fault{Ops: []string{"publish"}, Calls: 1, Err: saltclient.ErrUnreachable})
-		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err == nil {
+		if got, err := m.FindRunning(timeoutContext(t, 15*time.Second), launch, all); err == nil {
 			t.Errorf("Running = %d minions, want an error because one publish failed", len(got))
 		}
 	})

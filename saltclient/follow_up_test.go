@@ -16,7 +16,7 @@ func TestEachFollowUpReachesMinionOnceWhateverItsGrains(t *testing.T) {
 	lastID := model.LaunchID(100)
 	masters := saltclient.NewMasters(saltclient.Options{
 		Masters: func() []saltclient.Master { return both },
-		QuestionID: func([]string) model.LaunchID {
+		NewSaltJobID: func([]string) model.LaunchID {
 			lastID++
 			return lastID
 		},

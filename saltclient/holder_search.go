@@ -18,9 +18,9 @@ const (
 	lateSearchInterval = time.Hour
 )
 
-// SearchForHolders makes suspects of the refused machines that say that they match, if a master that may have served
-// them is down. Only those that match get a call. It implements scheduler.DisputeSettler.
-func (m *Masters) SearchForHolders(ctx context.Context, job *model.Job) (hasFound bool) {
+// SearchForUnmatchedSuspects makes suspects of the refused machines that say that they match, if a master that may have
+// served them is down. Only those that match get a call. It implements scheduler.DisputeSettler.
+func (m *Masters) SearchForUnmatchedSuspects(ctx context.Context, job *model.Job) (hasFound bool) {
 	e := jobTargetExpression(job)
 	failing := slices.DeleteFunc(slices.Clone(m.lastListedConnections()), (*masterConnection).isWorking)
 	if len(failing) == 0 || !m.hasWorkingMaster() || !m.canAsk(m.expand(e)) {
@@ -76,8 +76,8 @@ func (m *Masters) searchAmongMachinesOf(ctx context.Context, job *model.Job, fai
 func (c *masterConnection) mayHaveKeyOf(machine string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, hasKey := c.fingerprints.Marks[machine]
-	return hasKey || c.fingerprints.Marks == nil
+	_, hasKey := c.fingerprints.ByMinion[machine]
+	return hasKey || c.fingerprints.ByMinion == nil
 }
 
 // newSearchSurvey returns a question that reaches those of the machines that match e.

@@ -92,7 +92,7 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 	for _, reply := range queryAllMasters(ctx, m.allConnections(), masterCallTimeout, checkPermissions) {
 		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == reply.conn.getMaster().Name() })
 		if reply.err != nil && i >= 0 && states[i].Err == nil {
-			states[i].Failing = reply.err.Error()
+			states[i].ErrText = reply.err.Error()
 			states[i].Err = reply.err
 		}
 	}

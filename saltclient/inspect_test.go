@@ -61,7 +61,7 @@ func TestMatchMinions(t *testing.T) {
 		}
 		two.ClearFaults()
 		_, _, err = m.MatchMinions(t.Context(), saltclient.TargetExpression{Type: "nodegroup", Text: []string{"none"}})
-		if !errors.Is(err, saltclient.ErrExpression) {
+		if !errors.Is(err, saltclient.ErrInvalidExpression) {
 			t.Errorf("unknown nodegroup: error = %v, want ErrExpression", err)
 		}
 		if _, _, err = newMasters().MatchMinions(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
@@ -110,8 +110,8 @@ func TestQueryMinions(t *testing.T) {
 			return got, time.Since(start), err
 		}
 		got, elapsed, err := query(1, "a", "b", "c")
-		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second ||
-			got["a"].After > time.Second || elapsed > 4*time.Second {
+		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].Elapsed < 3*time.Second ||
+			got["a"].Elapsed > time.Second || elapsed > 4*time.Second {
 			t.Errorf("got %v after %s, %v; want 3 returns within 4s, a within 1s and b after 3s", got, elapsed, err)
 		}
 		for minion, times := range fleet.Executions(1) {

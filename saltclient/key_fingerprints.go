@@ -20,14 +20,14 @@ const fingerprintPollInterval = 2 * time.Second
 
 // KeyFingerprints holds a fingerprint of each key that a master has accepted, so that changes can be detected.
 type KeyFingerprints struct {
-	// State is an opaque string that identifies this set of keys. The caller passes it to the next KeyMarks call, so
-	// that an unchanged set need not be sent again.
-	State string `json:"state" cbor:"1,keyasint"`
-	// Marks maps minion IDs to fingerprints. Equal keys have equal fingerprints. The map is nil if the keys have not
+	// Version is an opaque string that identifies this set of keys. The caller passes it to the next KeyFingerprints
+	// call, so that an unchanged set need not be sent again.
+	Version string `json:"state" cbor:"1,keyasint"`
+	// ByMinion maps minion IDs to fingerprints. Equal keys have equal fingerprints. The map is nil if the keys have not
 	// changed from the state that the caller passed.
-	Marks map[string]string `json:"marks" cbor:"2,keyasint"`
-	// Own is the fingerprint of the master's own key, or empty if it is unknown.
-	Own string `json:"own" cbor:"3,keyasint,omitempty"`
+	ByMinion map[string]string `json:"marks" cbor:"2,keyasint"`
+	// Master is the fingerprint of the master's own key, or empty if it is unknown.
+	Master string `json:"own" cbor:"3,keyasint,omitempty"`
 }
 
 // keyFingerprintCache holds the most recent key fingerprints of one master.
@@ -55,23 +55,23 @@ func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 	c.mu.Lock()
 	previous := c.fingerprints
 	c.mu.Unlock()
-	latest, err := c.getMaster().KeyMarks(ctx, previous.State)
+	latest, err := c.getMaster().KeyFingerprints(ctx, previous.Version)
 	if err != nil {
 		return
 	}
 
 	// Track the master's own key, because minions reject a master whose key has changed.
-	if latest.Own == "" {
-		latest.Own = previous.Own
+	if latest.Master == "" {
+		latest.Master = previous.Master
 	}
 	c.mu.Lock()
-	if previous.Own != "" && previous.Own != latest.Own {
+	if previous.Master != "" && previous.Master != latest.Master {
 		c.reachability.masterKeyChanged = true
 	}
-	c.fingerprints.Own = latest.Own
+	c.fingerprints.Master = latest.Master
 	c.mu.Unlock()
 
-	if latest.Marks == nil {
+	if latest.ByMinion == nil {
 		return // the minions' keys have not changed
 	}
 	updated := keyFingerprintCache{KeyFingerprints: latest, deleted: findDeletedKeys(previous, latest)}
@@ -84,14 +84,14 @@ func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 func findDeletedKeys(previous keyFingerprintCache, latest KeyFingerprints) map[string]bool {
 	deleted := make(map[string]bool)
 	addIfMissing := func(minion string) {
-		if _, accepted := latest.Marks[minion]; !accepted {
+		if _, accepted := latest.ByMinion[minion]; !accepted {
 			deleted[minion] = true
 		}
 	}
 	for minion := range previous.deleted {
 		addIfMissing(minion)
 	}
-	for minion := range previous.Marks {
+	for minion := range previous.ByMinion {
 		addIfMissing(minion)
 	}
 	return deleted
@@ -102,7 +102,7 @@ func findDeletedKeys(previous keyFingerprintCache, latest KeyFingerprints) map[s
 func (c *masterConnection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fingerprints.Marks[machine], c.fingerprints.deleted[machine]
+	return c.fingerprints.ByMinion[machine], c.fingerprints.deleted[machine]
 }
 
 // KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses
@@ -123,7 +123,7 @@ func (m *Masters) KeyFingerprint(machine string) string {
 func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	for _, c := range m.allConnections() {
 		c.mu.Lock()
-		fingerprints := c.fingerprints.Marks // never modified, so it can be read without the lock
+		fingerprints := c.fingerprints.ByMinion // never modified, so it can be read without the lock
 		c.mu.Unlock()
 		machineFingerprint := fingerprints[machine]
 		for other, fingerprint := range fingerprints {
@@ -135,8 +135,8 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	return sortUnique(others)
 }
 
-// KeyedMinions returns the minions whose keys each working master has accepted, sorted, by the master's name.
-func (m *Masters) KeyedMinions(ctx context.Context) map[string][]string {
+// AcceptedMinions returns the minions whose keys each working master has accepted, sorted, by the master's name.
+func (m *Masters) AcceptedMinions(ctx context.Context) map[string][]string {
 	m.forEachConnection(func(c *masterConnection) {
 		if c.isWorking() {
 			c.refreshFingerprints(ctx)
@@ -146,21 +146,21 @@ func (m *Masters) KeyedMinions(ctx context.Context) map[string][]string {
 	minions := make(map[string][]string)
 	for _, c := range slices.DeleteFunc(m.allConnections(), func(c *masterConnection) bool { return !c.isWorking() }) {
 		c.mu.Lock()
-		minions[c.master.Name()] = slices.Sorted(maps.Keys(c.fingerprints.Marks))
+		minions[c.master.Name()] = slices.Sorted(maps.Keys(c.fingerprints.ByMinion))
 		c.mu.Unlock()
 	}
 	return minions
 }
 
-// KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the State field of
-// an earlier result. The fingerprints may be omitted if the keys have not changed since then.
-func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
+// KeyFingerprints returns the fingerprints of the minion keys that the master has accepted. knownState is the Version
+// field of an earlier result. The fingerprints may be omitted if the keys have not changed since then.
+func (b *Bridge) KeyFingerprints(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
 	err = b.query(ctx, "marks", map[string]any{"known": knownState}, &result)
 	return result, err
 }
 
-// KeyMarks asks the other node for the fingerprints of the minion keys that its master has accepted.
-func (r *RemoteMaster) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
+// KeyFingerprints asks the other node for the fingerprints of the minion keys that its master has accepted.
+func (r *RemoteMaster) KeyFingerprints(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindFingerprints, KnownState: knownState})
 	if err != nil || resp.Fingerprints == nil {
 		return KeyFingerprints{}, err
@@ -175,10 +175,10 @@ const keyListInterval = time.Minute
 // the usual interval.
 const deniedKeyListDelay = time.Hour
 
-// KeyMarks lists the minions whose keys the master has accepted. Reading the keys through salt-api is expensive, so
-// each minion's ID serves as its key's fingerprint. The result therefore shows added and deleted keys, but not replaced
-// ones.
-func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
+// KeyFingerprints lists the minions whose keys the master has accepted. Reading the keys through salt-api is expensive,
+// so each minion's ID serves as its key's fingerprint. The result therefore shows added and deleted keys, but not
+// replaced ones.
+func (a *API) KeyFingerprints(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	// Between two listings, report that nothing has changed.
 	a.mu.Lock()
 	tooSoon := time.Since(a.keysListedAt) < keyListInterval
@@ -187,11 +187,11 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 	}
 	a.mu.Unlock()
 	if tooSoon {
-		return KeyFingerprints{State: knownState}, nil
+		return KeyFingerprints{Version: knownState}, nil
 	}
 
 	var keys struct{ Minions []string }
-	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys); err != nil {
+	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Timeout, &keys); err != nil {
 		// Back off, because every denied call exposes the login token on the master's event bus.
 		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()
@@ -202,9 +202,9 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 	}
 
 	// State can be a constant, because this method never compares it.
-	result := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
+	result := KeyFingerprints{Version: "listed", ByMinion: make(map[string]string, len(keys.Minions))}
 	for _, id := range keys.Minions {
-		result.Marks[id] = id
+		result.ByMinion[id] = id
 	}
 	return result, nil
 }

@@ -24,12 +24,12 @@ type fingerprintMaster struct {
 	ownKey string
 }
 
-func (m *fingerprintMaster) KeyMarks(ctx context.Context, _ string) (KeyFingerprints, error) {
+func (m *fingerprintMaster) KeyFingerprints(ctx context.Context, _ string) (KeyFingerprints, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	got := KeyFingerprints{State: "s", Marks: map[string]string{}, Own: m.ownKey}
+	got := KeyFingerprints{Version: "s", ByMinion: map[string]string{}, Master: m.ownKey}
 	for _, id := range m.keys {
-		got.Marks[id] = "mark of " + id
+		got.ByMinion[id] = "mark of " + id
 	}
 	return got, m.err
 }
@@ -42,7 +42,7 @@ func runWithFingerprintMasters(t *testing.T, isLeader func() bool) (a, b *finger
 	a = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}
 	b = &fingerprintMaster{stubMaster: &stubMaster{name: "b", keys: all, connected: all}}
 	m = NewMasters(Options{
-		Masters: func() []Master { return []Master{a, b} }, Leads: isLeader, Logger: slog.New(slog.DiscardHandler),
+		Masters: func() []Master { return []Master{a, b} }, IsLeader: isLeader, Logger: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -107,7 +107,9 @@ func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 func TestMachinesWithSameKey(t *testing.T) {
 	_, _, m := newTwoStubMasters()
 	for i, c := range m.allConnections() {
-		c.fingerprints.KeyFingerprints.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
+		c.fingerprints.KeyFingerprints.ByMinion = map[string]string{
+			"old": "k", "new": []string{"k", "other"}[i], "x": "y",
+		}
 	}
 	assertStrings(t, "same key", m.MachinesWithSameKey("old"), "new")
 	assertStrings(t, "same key", m.MachinesWithSameKey("x"))
@@ -119,7 +121,7 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		for _, c := range m.allConnections() {
-			c.fingerprints.KeyFingerprints.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
+			c.fingerprints.KeyFingerprints.ByMinion = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
 		}
 		a.connected, b.connected = []string{"m2"}, []string{"m2"}
 		publish := func() map[string]string {
@@ -155,7 +157,7 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 			t.Helper()
 			var got []bool
 			for _, s := range m.States() {
-				got = append(got, s.Silent)
+				got = append(got, s.NoMinionReplies)
 			}
 			if !slices.Equal(got, want) {
 				t.Errorf("at %v: silent masters = %v, want %v", time.Now(), got, want)
@@ -194,15 +196,15 @@ func TestDeadKeysDoNotMakeMasterLookSilent(t *testing.T) {
 		}
 		master := &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: keys, connected: []string{"alive"}}}
 		m := NewMasters(Options{
-			Masters: func() []Master { return []Master{master} },
-			Leads:   func() bool { return true },
-			Logger:  slog.New(slog.DiscardHandler),
+			Masters:  func() []Master { return []Master{master} },
+			IsLeader: func() bool { return true },
+			Logger:   slog.New(slog.DiscardHandler),
 		})
 		go m.Run(t.Context())
 
 		for second := range 11 * 60 {
 			time.Sleep(time.Second)
-			if m.States()[0].Silent {
+			if m.States()[0].NoMinionReplies {
 				t.Fatalf("the master is reported as silent after %d s", second)
 			}
 			if second == 60 {
@@ -214,7 +216,7 @@ func TestDeadKeysDoNotMakeMasterLookSilent(t *testing.T) {
 		if len(pings) > 10 {
 			t.Errorf("%d pings were published in ten minutes, want one a minute", len(pings))
 		}
-		if m.ProbeMinions(t.Context())[0].Silent {
+		if m.ProbeMinions(t.Context())[0].NoMinionReplies {
 			t.Error("the doctor's probe reports the master as silent")
 		}
 	})
@@ -223,7 +225,7 @@ func TestDeadKeysDoNotMakeMasterLookSilent(t *testing.T) {
 // bridge.py computes the fingerprints from the master's key files.
 func TestBridgeKeyFingerprints(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, "")
-	dir := filepath.Join(b.opts.Config, "minions")
+	dir := filepath.Join(b.opts.ConfigDir, "minions")
 	writeKey := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -231,7 +233,7 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 	}
 	mustFingerprints := func(knownState string) KeyFingerprints {
 		t.Helper()
-		got, err := b.KeyMarks(await.Context(t), knownState)
+		got, err := b.KeyFingerprints(await.Context(t), knownState)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,22 +246,22 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 	writeKey("m2", "key")
 	writeKey("m3", "another")
 	first := mustFingerprints("")
-	if m := first.Marks; len(m) != 3 || m["m1"] == "" || m["m1"] != m["m2"] || m["m1"] == m["m3"] {
+	if m := first.ByMinion; len(m) != 3 || m["m1"] == "" || m["m1"] != m["m2"] || m["m1"] == m["m3"] {
 		t.Errorf("fingerprints = %+v, want 3, with m1 equal to m2 but not to m3", first)
 	}
 	old := time.Now().Add(-time.Minute)
 	if err := os.Chtimes(dir, old, old); err != nil {
 		t.Fatal(err)
 	}
-	stable := mustFingerprints(first.State)
-	if again := mustFingerprints(stable.State); stable.Marks == nil || again.Marks != nil ||
-		again.State != stable.State {
+	stable := mustFingerprints(first.Version)
+	if again := mustFingerprints(stable.Version); stable.ByMinion == nil || again.ByMinion != nil ||
+		again.Version != stable.Version {
 		t.Errorf("fingerprints = %+v, then %+v, want the same state without marks the second time", stable, again)
 	}
 	if err := os.Remove(filepath.Join(dir, "m3")); err != nil {
 		t.Fatal(err)
 	}
-	if m := mustFingerprints(stable.State).Marks; len(m) != 2 || m["m1"] != first.Marks["m1"] {
+	if m := mustFingerprints(stable.Version).ByMinion; len(m) != 2 || m["m1"] != first.ByMinion["m1"] {
 		t.Errorf("fingerprints after a deletion = %+v, want 2, with m1 unchanged", m)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // This file finds out why a master does not treat a minion normally, for example because the minion's key is still
-// waiting to be accepted. Each kind of Master answers that question in its Standings method, and Masters.KeyStatuses
+// waiting to be accepted. Each kind of Master answers that question in its KeyStatuses method, and Masters.KeyStatuses
 // combines the answers.
 
 // KeyStatus describes problems with a minion's key or cached data on one master. The zero value means that there are
@@ -20,8 +20,8 @@ type KeyStatus struct {
 	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"` // an operator has rejected the key
 	// Denied is true if a minion with this ID presented a key that differs from the master's copy.
 	Denied bool `json:"denied" cbor:"3,keyasint,omitempty"`
-	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it.
-	Blank bool `json:"blank" cbor:"4,keyasint,omitempty"`
+	// NoCachedData is true if the minion is accepted but the master has no cached grains or pillar for it.
+	NoCachedData bool `json:"blank" cbor:"4,keyasint,omitempty"`
 	// NoPillar is true if the master has the minion's grains, but no usable pillar. salt-api doesn't report this.
 	NoPillar bool `json:"no_pillar,omitempty" cbor:"5,keyasint,omitempty"`
 }
@@ -36,7 +36,7 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 	out := make(map[string]map[string]KeyStatus)
 	m.forEachConnection(func(c *masterConnection) {
 		master := c.getMaster()
-		statuses, err := master.Standings(ctx, machines)
+		statuses, err := master.KeyStatuses(ctx, machines)
 		if err != nil {
 			m.opts.Logger.Debug("failed to read the status of minions", "master", master.Name(), "err", err)
 			return
@@ -54,22 +54,23 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 	return out
 }
 
-// Standings checks the keys and cached data of the given minions. It returns a status for each minion that has a
+// KeyStatuses checks the keys and cached data of the given minions. It returns a status for each minion that has a
 // problem.
-func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
+func (b *Bridge) KeyStatuses(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
 	err = b.query(ctx, "standings", map[string]any{"minions": minions}, &statuses)
 	return statuses, err
 }
 
-// Standings asks the remote node's Salt master whether the given minions have problems with their keys or cached data.
-func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
+// KeyStatuses asks the remote node's Salt master whether the given minions have problems with their keys or cached
+// data.
+func (r *RemoteMaster) KeyStatuses(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err // resp is a struct, so it is safe to read after an error
 }
 
-// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
-// uses only salt-api permissions that Saltpeter needs anyway.
-func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
+// KeyStatuses returns the problems with the given minions' keys or cached data. Minions without problems are omitted.
+// It uses only salt-api permissions that Saltpeter needs anyway.
+func (a *API) KeyStatuses(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	var keys struct {
 		Minions  []string // minions with an accepted key
 		Pending  []string `json:"minions_pre"`
@@ -96,7 +97,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 	setFlag(keys.Denied, func(status *KeyStatus) { status.Denied = true })
 
 	accepted := slices.DeleteFunc(keys.Minions, func(id string) bool { return !wanted[id] })
-	setFlag(a.minionsWithoutGrains(ctx, accepted), func(status *KeyStatus) { status.Blank = true })
+	setFlag(a.minionsWithoutGrains(ctx, accepted), func(status *KeyStatus) { status.NoCachedData = true })
 	return out, nil
 }
 

@@ -22,15 +22,15 @@ const StateDirOption = "sp_wrapper_state"
 // PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch
 // receive the same job, and each minion fills in its own ID and key directory.
 type PublicationBuilder struct {
-	Cluster  string                    // cluster UUID
-	Identity func() string             // returns the current value of the wrapper_identity setting
-	URLs     func(*model.Job) []string // returns the gateways that the job's wrappers dial
+	Cluster      string                    // cluster UUID
+	IdentityMode func() string             // returns the current value of the wrapper_identity setting
+	URLs         func(*model.Job) []string // returns the gateways that the job's wrappers dial
 	// Secrets returns the token that lets a wrapper join a launch, and the pin: the fingerprint of the CA that wrappers
 	// must trust.
 	Secrets func(model.LaunchID) (token, pin string, err error)
-	// Module makes minions start the wrapper with Saltpeter's own Salt module instead of cmd.run_all. The module must
-	// then be installed on all minions.
-	Module bool
+	// UseSaltModule makes minions start the wrapper with Saltpeter's own Salt module instead of cmd.run_all. The module
+	// must then be installed on all minions.
+	UseSaltModule bool
 }
 
 // launchPayload holds everything that a launch sends through Salt. Data sent through Salt is widely readable, so the
@@ -61,7 +61,7 @@ func (s *PublicationBuilder) Publication(
 		pin:         pin,
 		urls:        s.URLs(job),
 		window:      window,
-		identity:    s.Identity(),
+		identity:    s.IdentityMode(),
 		wrapperPath: job.WrapperPath,
 		matchTerms:  jobTargetExpression(job).termsCheckableByMinion(),
 	}
@@ -71,9 +71,9 @@ func (s *PublicationBuilder) Publication(
 
 	p := &Publication{ID: launch.ID}
 	if payload.matchTerms != nil {
-		p.Output = maxErrorTextBytes // a decline must not wait for the next lookup in the job cache
+		p.OutputLimit = maxErrorTextBytes // a decline must not wait for the next lookup in the job cache
 	}
-	if s.Module {
+	if s.UseSaltModule {
 		p.Function = "saltpeter.launch"
 		p.Kwargs = payload.executionModuleKwargs()
 		return p, nil

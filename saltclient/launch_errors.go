@@ -9,16 +9,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Refused returns a failure for each of the given machines on which the wrapper could not be started. A failure appears
-// only after the minion has reported it to a master. A decline appears only once, because the launch may then be sent
-// again. Refused implements scheduler.Launcher.
-func (m *Masters) Refused(
+// LaunchFailures returns a failure for each of the given machines on which the wrapper could not be started. A failure
+// appears only after the minion has reported it to a master. A decline appears only once, because the launch may then
+// be sent again. LaunchFailures implements scheduler.Launcher.
+func (m *Masters) LaunchFailures(
 	ctx context.Context, launch model.LaunchID, machines []string,
 ) (failures []model.WrapperlessResult) {
 	// Several masters may have a result from the same machine. Report each machine only once.
 	reported := make(map[string]bool)
 	addIfFailed := func(r *Return) {
-		failed := r.Code != 0 || r.Refused != "" // r.Refused is Salt's error if it could not run the command at all
+		failed := r.Code != 0 || r.SaltError != "" // r.Refused is Salt's error if it could not run the command at all
 		if !failed || reported[r.Minion] {
 			return
 		}
@@ -60,8 +60,8 @@ func (m *Masters) Refused(
 			declined = append(declined, failures[i].Machine)
 		}
 	}
-	if len(declined) > 0 && m.opts.QuestionID != nil {
-		m.history.recordDeclines(launch, m.opts.QuestionID(machines), declined)
+	if len(declined) > 0 && m.opts.NewSaltJobID != nil {
+		m.history.recordDeclines(launch, m.opts.NewSaltJobID(machines), declined)
 	}
 	return failures
 }
@@ -86,7 +86,7 @@ func (r *Return) errorText() string {
 	if r.IsWindowsShellMissing() {
 		return windowsHint
 	}
-	text := cmp.Or(r.Refused, r.Stderr+r.Stdout)
+	text := cmp.Or(r.SaltError, r.Stderr+r.Stdout)
 	if text == "" {
 		text = fmt.Sprintf("exit code %d", r.Code)
 	}

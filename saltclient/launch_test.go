@@ -24,10 +24,10 @@ const (
 
 func newTestStarter() *PublicationBuilder {
 	return &PublicationBuilder{
-		Cluster:  "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11",
-		Identity: func() string { return model.IdentitySaltKey },
-		URLs:     func(*model.Job) []string { return []string{"wss://10.0.0.1:8889", "wss://[fe80::1]:8889"} },
-		Secrets:  func(model.LaunchID) (string, string, error) { return launchToken, launchPin, nil },
+		Cluster:      "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11",
+		IdentityMode: func() string { return model.IdentitySaltKey },
+		URLs:         func(*model.Job) []string { return []string{"wss://10.0.0.1:8889", "wss://[fe80::1]:8889"} },
+		Secrets:      func(model.LaunchID) (string, string, error) { return launchToken, launchPin, nil },
 	}
 }
 
@@ -63,7 +63,7 @@ func TestLaunchCommand(t *testing.T) {
 		t.Errorf("publication = %+v\nwant a quiet, templated cmd.run_all of %s", p, want)
 	}
 	s := newTestStarter()
-	s.Identity = func() string { return model.IdentityToken }
+	s.IdentityMode = func() string { return model.IdentityToken }
 	text := mustPublication(t, s, &model.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string)
 	if !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
 		t.Errorf("command = %s, want --identity token and no --key", text)
@@ -72,7 +72,7 @@ func TestLaunchCommand(t *testing.T) {
 
 func TestLaunchModule(t *testing.T) {
 	s := newTestStarter()
-	s.Module = true
+	s.UseSaltModule = true
 	p := mustPublication(t, s, &model.Job{WrapperPath: "/opt/my wrapper"})
 	want := map[string]any{
 		"launch_id": "20261123000000000001",
@@ -227,7 +227,7 @@ func TestStartScript(t *testing.T) {
 		file:               " has no mode that lets it be executed: salt MINION state.apply saltpeter.wrapper\n",
 	} {
 		out, err := exec.Command("/bin/sh", "-c", wrapperStartScript, path, "launch").CombinedOutput()
-		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitUnusable ||
+		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitWrapperUnusable ||
 			string(out) != path+want {
 			t.Errorf("%s: got %v, output %s, want ExitUnusable and a repair hint", path, err, out)
 		}
@@ -299,12 +299,12 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 		"an odd token": {func(s *PublicationBuilder, _ *model.Job) { setSecrets(s, "a b", launchPin) }, "token"},
 		"no pin":       {func(s *PublicationBuilder, _ *model.Job) { setSecrets(s, launchToken, "") }, "pin"},
 		"an unknown kind of proof": {func(s *PublicationBuilder, _ *model.Job) {
-			s.Identity = func() string { return "none" }
+			s.IdentityMode = func() string { return "none" }
 		}, "salt-key, token"},
 	} {
 		s, job := newTestStarter(), &model.Job{WrapperPath: "/w"}
 		c.change(s, job)
-		for _, s.Module = range []bool{false, true} {
+		for _, s.UseSaltModule = range []bool{false, true} {
 			p, err := s.Publication(newTestLaunch(t), job, time.Minute)
 			if p != nil || !errors.Is(err, errInvalidLaunch) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: got %+v, %v, want errInvalidLaunch naming the problem", name, p, err)
@@ -375,7 +375,7 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 	launch.Machines = []string{canary}
 	for _, module := range []bool{false, true} {
 		s := newTestStarter()
-		s.Module = module
+		s.UseSaltModule = module
 		p, err := s.Publication(launch, &job, time.Minute)
 		if err != nil {
 			t.Fatal(err)
@@ -400,12 +400,12 @@ func TestStandbyCommand(t *testing.T) {
 	if err != nil || p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want {
 		t.Errorf("err = %v, publication = %+v\nwant cmd.run_all of %s", err, p, want)
 	}
-	s.Module = true
+	s.UseSaltModule = true
 	if p, err = s.StandbyPublication(job, time.Second); err != nil || p.Function != "saltpeter.wait" ||
 		p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
 		t.Errorf("err = %v, publication = %+v, want saltpeter.wait with the path and no token", err, p)
 	}
-	s.Identity = func() string { return model.IdentityToken }
+	s.IdentityMode = func() string { return model.IdentityToken }
 	if _, err := s.StandbyPublication(job, time.Second); !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("with wrapper_identity token: err = %v, want errInvalidLaunch", err)
 	}
@@ -426,12 +426,13 @@ func TestPrestarterByTargetType(t *testing.T) {
 		"ipcidr":    false,
 	} {
 		job := &model.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
-		if got := m.Place(job); got != "/w" || m.Judged(job) == matchesByID {
-			t.Errorf("%s: Place = %q, Judged = %t, want /w, judged unless matched by ID", kind, got, m.Judged(job))
+		if got := m.StandbyKey(job); got != "/w" || m.NeedsMatchConfirmation(job) == matchesByID {
+			t.Errorf("%s: Place = %q, Judged = %t, want /w, judged unless matched by ID", kind, got,
+				m.NeedsMatchConfirmation(job))
 		}
 	}
 	job := &model.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}
-	if got := m.Place(job); got != "" {
+	if got := m.StandbyKey(job); got != "" {
 		t.Errorf("Place for a grain with a space = %q, want empty", got)
 	}
 }

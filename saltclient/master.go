@@ -35,12 +35,13 @@ type Master interface {
 	// ErrNoKey if there is none.
 	Key(ctx context.Context, minion string) ([]byte, error)
 
-	// KeyMarks returns the fingerprints of the master's accepted keys. Pass the State field of the previous result as
-	// knownState. If no key has changed since then, the fingerprints may be omitted.
-	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
+	// KeyFingerprints returns the fingerprints of the master's accepted keys. Pass the State field of the previous
+	// result as knownState. If no key has changed since then, the fingerprints may be omitted.
+	KeyFingerprints(ctx context.Context, knownState string) (KeyFingerprints, error)
 
-	// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted.
-	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
+	// KeyStatuses returns the problems with the given minions' keys or cached data. Minions without problems are
+	// omitted.
+	KeyStatuses(ctx context.Context, minions []string) (map[string]KeyStatus, error)
 
 	// Health checks that the Salt master itself responds. It is not enough that salt-api or a helper process does.
 	Health(ctx context.Context) (Health, error)
@@ -84,26 +85,26 @@ type MatchResult struct {
 // Ping is a request to check which minions are up.
 type Ping struct {
 	Minions []string
-	// By is a filter: a minion replies only if its own data also matches this expression. The filter is ignored if its
-	// Type is empty.
-	By TargetExpression
-	// Most is true if Minions contains most of the minions that match By. The ping may then target By instead of
-	// listing every minion.
-	Most bool
-	// Quiet is an idle timeout: the ping ends once no further reply has arrived for this long. Zero means no limit.
-	// Only a [RemoteMaster] uses it, to end the ping on the other node.
-	Quiet time.Duration
+	// Filter is a filter: a minion replies only if its own data also matches this expression. The filter is ignored if
+	// its Type is empty.
+	Filter TargetExpression
+	// CoversMostMatches is true if Minions contains most of the minions that match Filter. The ping may then target
+	// Filter instead of listing every minion.
+	CoversMostMatches bool
+	// IdleTimeout is an idle timeout: the ping ends once no further reply has arrived for this long. Zero means no
+	// limit. Only a [RemoteMaster] uses it, to end the ping on the other node.
+	IdleTimeout time.Duration
 }
 
 // splitIntoSaltTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
 // minions into several targets, because the master sends the whole list to every minion.
 func (p *Ping) splitIntoSaltTargets() (out []TargetExpression) {
 	// If a long list is most of what the filter matches anyway, one publication to the filter is cheaper.
-	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentToMinionsUnexpanded() {
-		return []TargetExpression{p.By}
+	if p.CoversMostMatches && len(p.Minions) > maxMachinesPerListTarget && p.Filter.isSentToMinionsUnexpanded() {
+		return []TargetExpression{p.Filter}
 	}
 	for list := range slices.Chunk(p.Minions, maxMachinesPerListTarget) {
-		out = append(out, p.By.intersectWithMinions(list))
+		out = append(out, p.Filter.intersectWithMinions(list))
 	}
 	return out
 }
@@ -114,9 +115,9 @@ type Publication struct {
 	Target   TargetExpression
 	Function string         // for example "cmd.run_all"
 	Kwargs   map[string]any // arguments of Function: strings, booleans, numbers, and lists and maps of these
-	// Output is how many bytes of each string in a minion's result the caller needs. A master may truncate the rest.
-	// Zero means that the caller will not read the results.
-	Output int
+	// OutputLimit is how many bytes of each string in a minion's result the caller needs. A master may truncate the
+	// rest. Zero means that the caller will not read the results.
+	OutputLimit int `cbor:"Output"`
 	// Deadline is the latest time to start publishing. A request that is delayed beyond it fails with ErrUnreachable.
 	// Zero means no deadline. It is set if Salt runs a job's command directly, without a wrapper.
 	Deadline time.Time
@@ -128,28 +129,29 @@ type Publication struct {
 
 // Return is a minion's result of a Salt job. Its field names are part of the protocol between nodes.
 type Return struct {
-	Minion  string
-	Code    int    // Salt's retcode, or the exit code if the function ran a command
-	Success bool   // Salt's success flag
-	Stdout  string // stdout of cmd.run_all; for other functions, the return value as text
-	Stderr  string
-	LeftOut int // bytes truncated from Stdout and Stderr
+	Minion       string
+	Code         int    // Salt's retcode, or the exit code if the function ran a command
+	Success      bool   // Salt's success flag
+	Stdout       string // stdout of cmd.run_all; for other functions, the return value as text
+	Stderr       string
+	OmittedBytes int `cbor:"LeftOut"` // bytes truncated from Stdout and Stderr
 	// TimedOut is true if the minion killed the command at its timeout. The command's output is lost in that case.
 	TimedOut bool
-	// Refused is Salt's error message if the function could not run at all, for example because the function, the user
-	// or the directory does not exist.
-	Refused string
+	// SaltError is Salt's error message if the function could not run at all, for example because the function, the
+	// user or the directory does not exist.
+	SaltError string `cbor:"Refused"`
 }
 
 // Health is the result of a master's health check. Its field names are part of the protocol between nodes.
 type Health struct {
-	Version string        // Salt version, for example "3007.14"
-	Took    time.Duration // response time
-	// Filtered is true if the master sends a publication only to the targeted minions (zmq_filtering). Otherwise every
-	// minion receives every publication.
-	Filtered bool
-	Minions  int    // number of accepted keys
-	Notes    string // warnings for the operator, such as a buggy Salt version or a missing permission
+	Version      string        // Salt version, for example "3007.14"
+	ResponseTime time.Duration `cbor:"Took"` // response time
+	// HasZMQFiltering is true if the master sends a publication only to the targeted minions (zmq_filtering). Otherwise
+	// every minion receives every publication.
+	HasZMQFiltering bool `cbor:"Filtered"`
+	Minions         int  // number of accepted keys
+	// Warnings tells the operator of faults such as a buggy Salt version or a missing permission.
+	Warnings string `cbor:"Notes"`
 	// HasPillarCache is true if the master is known to have Salt's option pillar_cache.
 	HasPillarCache bool
 }
@@ -164,10 +166,10 @@ var (
 	// ErrDenied means that Salt rejected the login, that a permission is missing, or that salt-api has this kind of
 	// request disabled. Another master may allow the request.
 	ErrDenied = errors.New("denied by Salt")
-	// ErrExpression means that the target expression is invalid or needs something that the master lacks. Examples are
-	// an unknown nodegroup, a malformed compound expression and a range without a range server. Every master with the
-	// same configuration returns this error too.
-	ErrExpression = errors.New("target expression is not understood by salt")
+	// ErrInvalidExpression means that the target expression is invalid or needs something that the master lacks.
+	// Examples are an unknown nodegroup, a malformed compound expression and a range without a range server. Every
+	// master with the same configuration returns this error too.
+	ErrInvalidExpression = errors.New("target expression is not understood by salt")
 	// ErrNoKey means that the master has not accepted a key for the minion.
 	ErrNoKey = errors.New("no accepted key")
 )

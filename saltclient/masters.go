@@ -43,26 +43,27 @@ type Options struct {
 	// Publication builds the Salt job that starts the wrappers of a launch. window is how long each wrapper has to
 	// start the command. The function need not set the Salt job's Target or ID.
 	Publication func(launch *model.Launch, job *model.Job, window time.Duration) (*Publication, error)
-	// Waiting builds the Salt job that starts standby wrappers, which connect before a job is due. The wrappers connect
-	// at different times within spread. Only [Masters.Summon] needs it.
-	Waiting func(job *model.Job, spread time.Duration) (*Publication, error)
-	// Together reports whether concurrent launches may be combined into one Salt job. If it is nil, they may not.
-	Together func() bool
-	// QuestionID returns a Salt job ID that no launch will ever use. It is needed to query minions, to combine launches
-	// into one Salt job, and to start standby wrappers.
-	QuestionID func(machines []string) model.LaunchID
+	// StandbyPublication builds the Salt job that starts standby wrappers, which connect before a job is due. The
+	// wrappers connect at different times within spread. Only [Masters.StartStandby] needs it.
+	StandbyPublication func(job *model.Job, spread time.Duration) (*Publication, error)
+	// MayCombineLaunches reports whether concurrent launches may be combined into one Salt job. If it is nil, they may
+	// not.
+	MayCombineLaunches func() bool
+	// NewSaltJobID returns a Salt job ID that no launch will ever use. It is needed to query minions, to combine
+	// launches into one Salt job, and to start standby wrappers.
+	NewSaltJobID func(machines []string) model.LaunchID
 	// PingTimeout returns how long a machine may take to reply to a ping. It can only lengthen the wait before a run
 	// counts a machine as down. It may be nil.
 	PingTimeout func() time.Duration
-	// LastRun returns the machines that were part of the last run with the given targets. The second result is ignored.
-	// If it is nil, a job has only the machines that the masters match.
-	LastRun func(TargetExpression) (members, unmatched []string)
-	// Members returns the machines of a job's own last run. If it is set, LastRun is used only while a master
-	// doesn't answer.
-	Members func(*model.Job) targeting.Members
-	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
-	// If Leads is nil, Run never probes.
-	Leads      func() bool
+	// MembersByExpression returns the machines that were part of the last run with the given targets. The second result
+	// is ignored. If it is nil, a job has only the machines that the masters match.
+	MembersByExpression func(TargetExpression) (members, unmatched []string)
+	// LastRunMembers returns the machines of a job's own last run. If it is set, MembersByExpression is used only while
+	// a master doesn't answer.
+	LastRunMembers func(*model.Job) targeting.Members
+	// IsLeader reports whether this node is the leader. Only the leader probes whether minions reply through each
+	// master. If IsLeader is nil, Run never probes.
+	IsLeader   func() bool
 	Limits     Limits
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // may be nil; metrics are registered only while Run is running
@@ -145,7 +146,7 @@ func (m *Masters) checkHealth(ctx context.Context) {
 			return // an interrupted check says nothing about the master
 		}
 		c.recordHealthCheck(health, err)
-		if m.opts.Leads != nil && !m.opts.Leads() {
+		if m.opts.IsLeader != nil && !m.opts.IsLeader() {
 			c.lastMatches.clear() // they would be outdated when this node leads again
 			c.expansions.clear()
 			m.expansions.clear()
@@ -263,7 +264,7 @@ func (m *Masters) Resolve(
 		}
 		// The ping waits longest for a machine that is just being retired.
 		silent := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return up[id] })
-		if m.opts.LastRun != nil && neededCount == needAllMachines {
+		if m.opts.MembersByExpression != nil && neededCount == needAllMachines {
 			departed := m.findDeparted(ctx, jobTargetExpression(&job), silent)
 			machines = slices.DeleteFunc(machines, func(id string) bool { return departed[id] != "" })
 		}

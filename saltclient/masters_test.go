@@ -143,11 +143,11 @@ func (s *stubMaster) Returns(context.Context, model.LaunchID, []string, int) ([]
 	return nil, nil
 }
 
-func (*stubMaster) KeyMarks(context.Context, string) (KeyFingerprints, error) {
+func (*stubMaster) KeyFingerprints(context.Context, string) (KeyFingerprints, error) {
 	return KeyFingerprints{}, nil
 }
 
-func (*stubMaster) Standings(context.Context, []string) (map[string]KeyStatus, error) {
+func (*stubMaster) KeyStatuses(context.Context, []string) (map[string]KeyStatus, error) {
 	return nil, nil
 }
 
@@ -240,8 +240,8 @@ func TestResolveCombinesMasters(t *testing.T) {
 
 		b.setError(ErrUnreachable)
 		assertStrings(t, "one master down", resolveNames(webJob, nil, false), "m1", "m2", "m3")
-		a.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
-		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrExpression) ||
+		a.setError(fmt.Errorf("%w: unknown nodegroup x", ErrInvalidExpression))
+		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrInvalidExpression) ||
 			!errors.Is(err, ErrUnreachable) || model.CodeOf(err) == model.CodeInvalid {
 			t.Errorf("err = %v, want ErrExpression and ErrUnreachable, but not CodeInvalid", err)
 		}
@@ -460,7 +460,7 @@ func TestPublishTimesOutOnHungMaster(t *testing.T) {
 			t.Errorf("Publish = %v after %s, want nil after masterCallTimeout", err, time.Since(start))
 		}
 		assertStrings(t, "b", b.drainCalls(), "publish list m1")
-		if s := m.States()[0]; !strings.Contains(s.Failing, "within 5s") {
+		if s := m.States()[0]; !strings.Contains(s.ErrText, "within 5s") {
 			t.Errorf("state of a = %+v, want it failing with a 5s timeout", s)
 		}
 		start = time.Now()
@@ -557,7 +557,7 @@ func TestPublishLearnsPreferredMaster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m.Locate(t.Context(), []string{"m1", "m2", "m3"})
+		m.RefreshRoutes(t.Context(), []string{"m1", "m2", "m3"})
 		a.drainCalls()
 		b.drainCalls()
 
@@ -718,7 +718,7 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 		b := &stubMaster{name: "b", keys: []string{"m2"}}
 		m := newStubMasters(Limits{}, a, b)
 		job := model.Job{TargetType: "nodegroup", Targets: []string{"web"}}
-		unknownGroupErr := fmt.Errorf("%w: unknown nodegroup", ErrExpression)
+		unknownGroupErr := fmt.Errorf("%w: unknown nodegroup", ErrInvalidExpression)
 		for i, c := range []struct {
 			a, b error
 			want int
@@ -728,7 +728,7 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 			found, err := m.Resolve(t.Context(), job, nil, false)
 			ok := err == nil && len(found) == c.want
 			if c.want < 0 {
-				ok = errors.Is(err, ErrExpression)
+				ok = errors.Is(err, ErrInvalidExpression)
 			}
 			if !ok {
 				t.Errorf("case %d: Resolve = %v, %v, want the case's machine count or ErrExpression", i, found, err)
@@ -848,7 +848,7 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &stubMaster{name: "a", keys: []string{"m1"}, latency: 10 * time.Millisecond}
-		m := newStubMasters(Limits{Publishes: 100, InFlight: 4}, a)
+		m := newStubMasters(Limits{PublishesPerSecond: 100, InFlight: 4}, a)
 		start := time.Now()
 		var wg sync.WaitGroup
 		for i := range 250 {
@@ -860,7 +860,7 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Second)
-		if s := m.States()[0]; s.Waiting == 0 {
+		if s := m.States()[0]; s.QueuedCalls == 0 {
 			t.Errorf("state = %+v, want waiting calls", s)
 		}
 		wg.Wait()
@@ -870,7 +870,7 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 		if a.maxInFlight > 4 {
 			t.Errorf("%d concurrent calls, want at most 4", a.maxInFlight)
 		}
-		if s := m.States()[0]; s.Waiting != 0 || s.InFlight != 0 {
+		if s := m.States()[0]; s.QueuedCalls != 0 || s.InFlight != 0 {
 			t.Errorf("final state = %+v, want no calls waiting or in flight", s)
 		}
 	})
@@ -880,8 +880,10 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 func TestPublishByteLimit(t *testing.T) {
 	for filtered, want := range map[bool]time.Duration{true: 0, false: 9 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			a := &stubMaster{name: "a", keys: []string{"m1"}, health: Health{Minions: 10_000, Filtered: filtered}}
-			m := newStubMasters(Limits{Bytes: 3 << 20}, a) // one publish is about 270 bytes
+			a := &stubMaster{
+				name: "a", keys: []string{"m1"}, health: Health{Minions: 10_000, HasZMQFiltering: filtered},
+			}
+			m := newStubMasters(Limits{BytesPerSecond: 3 << 20}, a) // one publish is about 270 bytes
 			m.checkHealth(t.Context())
 			start := time.Now()
 			for i := range model.LaunchID(11) {
@@ -905,14 +907,14 @@ func TestStates(t *testing.T) {
 		wg.Go(func() { _ = m.Run(ctx) })
 		synctest.Wait()
 		s := m.States()
-		if s[0].Failing != "" || s[0].Health.Version != "3007.14" || s[1].Failing == "" {
+		if s[0].ErrText != "" || s[0].Health.Version != "3007.14" || s[1].ErrText == "" {
 			t.Errorf("states = %+v, want a healthy at version 3007.14 and b failing", s)
 		}
 		a.setError(ErrUnreachable)
 		b.setError(nil)
 		time.Sleep(healthCheckInterval + time.Second)
 		s = m.States()
-		if s[0].Failing == "" || s[1].Failing != "" || time.Since(s[1].Since) != time.Second {
+		if s[0].ErrText == "" || s[1].ErrText != "" || time.Since(s[1].Since) != time.Second {
 			t.Errorf("states = %+v, want a failing and b healthy for 1s", s)
 		}
 		cancel()
@@ -1028,8 +1030,8 @@ func TestKeysDenialDoesNotFailMaster(t *testing.T) {
 	if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || !errors.Is(errs[0], ErrDenied) {
 		t.Errorf("keys = %q, %v, want one key and ErrDenied", keys, errs)
 	}
-	if s := m.States()[0]; s.Failing != "" {
-		t.Errorf("the master is marked as failing after a denial: %s", s.Failing)
+	if s := m.States()[0]; s.ErrText != "" {
+		t.Errorf("the master is marked as failing after a denial: %s", s.ErrText)
 	}
 }
 

@@ -144,7 +144,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 
 // rejectsExpression reports whether a master replied that it does not understand the target expression.
 func rejectsExpression(reply masterReply[MatchResult]) bool {
-	return errors.Is(reply.err, ErrExpression)
+	return errors.Is(reply.err, ErrInvalidExpression)
 }
 
 // errorForEmptyMatch decides whether finding no minions is an error. It returns an error if any master failed, because
@@ -201,7 +201,7 @@ func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExp
 			return MatchResult{isKeyless: true}, nil
 		}
 		// An expression that a master rejects matches no minion on that master.
-		if err == nil || errors.Is(err, ErrExpression) {
+		if err == nil || errors.Is(err, ErrInvalidExpression) {
 			if hasNodegroup(e.minionDataMatchTerms()) {
 				var terms []string
 				if err == nil {

@@ -303,7 +303,7 @@ func (s *simulatedSite) disturbMachine(m *siteMachine, master string) string {
 // settle applies the rulings on some machines of a run, and returns the machines that don't get the launch.
 func (s *simulatedSite) settle(run *siteRun, machines []string, cause targeting.Suspicion) (ended []string) {
 	var mu sync.Mutex
-	s.Settle(s.t.Context(), s.job, machines, cause, func(machine string, ruling targeting.Ruling) {
+	s.RuleOnSuspects(s.t.Context(), s.job, machines, cause, func(machine string, ruling targeting.Ruling) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch ruling.State {
@@ -323,7 +323,7 @@ func (s *simulatedSite) settle(run *siteRun, machines []string, cause targeting.
 // them.
 func (s *simulatedSite) run() (siteRun, error) {
 	ctx := s.t.Context()
-	s.SearchForHolders(ctx, s.job)
+	s.SearchForUnmatchedSuspects(ctx, s.job)
 	found, err := s.Resolve(ctx, *s.job, nil, false)
 	for _, master := range s.livingMasters() {
 		s.fakeMaster(master).ClearFaults()
@@ -352,7 +352,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 	for attempt, isFirst := 0, true; attempt < 6 && len(silent) > 0; attempt++ {
 		s.Publish(ctx, &model.Launch{ID: id, Machines: silent, IsFirstAttempt: isFirst}, s.job, time.Minute)
 		isFirst = false
-		for _, refusal := range s.Refused(ctx, id, silent) {
+		for _, refusal := range s.LaunchFailures(ctx, id, silent) {
 			ended := []string{refusal.Machine}
 			if refusal.Unmatched {
 				ended = s.settle(&run, ended, targeting.Declined)
@@ -369,7 +369,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 		time.Sleep(5 * time.Second)
 	}
 	if len(silent) > 0 {
-		s.Ping(ctx, silent, func(string) {})
+		s.PingMachines(ctx, silent, func(string) {})
 	}
 	return run, err
 }

@@ -48,27 +48,27 @@ func (s *site) nextID([]string) model.LaunchID { return model.LaunchID(1000 + s.
 
 func (s *site) replaceLeader() {
 	builder := saltclient.PublicationBuilder{
-		Cluster:  "c",
-		Identity: func() string { return model.IdentityToken },
-		URLs:     func(*model.Job) []string { return []string{"wss://h:1"} },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "t", "p", nil },
+		Cluster:      "c",
+		IdentityMode: func() string { return model.IdentityToken },
+		URLs:         func(*model.Job) []string { return []string{"wss://h:1"} },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	s.Masters = saltclient.NewMasters(saltclient.Options{
-		Masters: func() []saltclient.Master { return s.masters },
-		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
-		Members: func(*model.Job) targeting.Members {
+		Masters:             func() []saltclient.Master { return s.masters },
+		MembersByExpression: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
+		LastRunMembers: func(*model.Job) targeting.Members {
 			return targeting.Members{Current: s.members, Former: s.membersBeforeEdit, Picked: s.picked}
 		},
-		Publication: builder.Publication,
-		QuestionID:  s.nextID,
-		Logger:      slog.New(slog.DiscardHandler),
+		Publication:  builder.Publication,
+		NewSaltJobID: s.nextID,
+		Logger:       slog.New(slog.DiscardHandler),
 	})
 }
 
 // judge returns the machines that confirm their match, sorted by name.
 func (s *site) judge(job *model.Job, machines []string) (confirmed []string, err error) {
 	var mu sync.Mutex
-	err = s.Judge(s.t.Context(), job, machines, func(machine string) {
+	err = s.ConfirmMatch(s.t.Context(), job, machines, func(machine string) {
 		mu.Lock()
 		defer mu.Unlock()
 		confirmed = append(confirmed, machine)
@@ -90,7 +90,7 @@ func (s *site) withoutLeavers(job *model.Job, found []model.ResolvedMachine) []m
 		names = append(names, machine.Machine)
 	}
 	var states sync.Map
-	s.Settle(s.t.Context(), job, s.FindSuspects(job, names), targeting.FoundByMatch,
+	s.RuleOnSuspects(s.t.Context(), job, s.FindSuspects(job, names), targeting.FoundByMatch,
 		func(machine string, ruling targeting.Ruling) { states.Store(machine, ruling.State) })
 	return slices.DeleteFunc(found, func(machine model.ResolvedMachine) bool {
 		state, _ := states.Load(machine.Machine)
@@ -249,8 +249,8 @@ func TestPillarFromAnyMasterConfirms(t *testing.T) {
 // keyedMaster reports its minions' keys, without which they aren't probed.
 type keyedMaster struct{ *salttest.FakeMaster }
 
-func (keyedMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
-	return saltclient.KeyFingerprints{Marks: map[string]string{"m1": "a", "m2": "b"}}, nil
+func (keyedMaster) KeyFingerprints(context.Context, string) (saltclient.KeyFingerprints, error) {
+	return saltclient.KeyFingerprints{ByMinion: map[string]string{"m1": "a", "m2": "b"}}, nil
 }
 
 // A probe of all minions would keep a busy Salt busy, and fail in turn.
@@ -262,15 +262,15 @@ func TestSlowSaltGetsNoLargerProbe(t *testing.T) {
 		}
 		master := keyedMaster{fleet.NewMaster("one")}
 		masters := saltclient.NewMasters(saltclient.Options{
-			Masters: func() []saltclient.Master { return []saltclient.Master{master} },
-			Leads:   func() bool { return true },
-			Logger:  slog.New(slog.DiscardHandler),
+			Masters:  func() []saltclient.Master { return []saltclient.Master{master} },
+			IsLeader: func() bool { return true },
+			Logger:   slog.New(slog.DiscardHandler),
 		})
 		go masters.Run(t.Context())
 
 		time.Sleep(time.Minute)
 
-		if pings := master.CallCount("ping"); pings != 1 || masters.States()[0].Silent {
+		if pings := master.CallCount("ping"); pings != 1 || masters.States()[0].NoMinionReplies {
 			t.Errorf("%d pings, and the master is %+v; want one ping", pings, masters.States()[0])
 		}
 	})
@@ -552,7 +552,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 		s.Publish(s.t.Context(), &model.Launch{ID: id, Machines: []string{"db2"}}, compoundJob("*"), time.Minute)
 		s.WrapperConnected(id, "db2")
 	}
-	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}, func(string) {}) }
+	ping := func(s *site) { s.PingMachines(s.t.Context(), []string{"db2"}, func(string) {}) }
 	resolveBatches := func(s *site) { s.Resolve(s.t.Context(), *compoundJob("G@role:db"), nil, true) }
 	doNothing := func(*site) {}
 	const up, off = false, true
@@ -736,7 +736,7 @@ func TestMinionIsReachedAfterEachFailover(t *testing.T) {
 
 		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Masters = []string{"two"} })
 		launch.ID++
-		s.Locate(t.Context(), launch.Machines)
+		s.RefreshRoutes(t.Context(), launch.Machines)
 		s.Execute(t.Context(), launch, job, time.Now().Add(time.Second))
 		if got := s.Executions(launch.ID); got["db1"] != 1 || got["db2"] != 1 {
 			t.Errorf("executions without the wrapper = %v, want one each", got)
@@ -766,7 +766,7 @@ func TestCommandWithoutWrapperWaitsOnlyForNewSilence(t *testing.T) {
 
 		for _, want := range []string{"db2", ""} {
 			launch.ID++
-			s.Locate(t.Context(), launch.Machines)
+			s.RefreshRoutes(t.Context(), launch.Machines)
 			launch.SilenceCutoff = time.Now().Add(-time.Minute)
 			waiting, err := s.Execute(t.Context(), launch, compoundJob("db*"), time.Now().Add(time.Second))
 

@@ -34,7 +34,7 @@ const (
 func (r *Return) isTargetMismatch() bool {
 	fromScript := r.Code == unmatchedCode && strings.HasPrefix(r.Stdout, unmatchedText)
 	// Saltpeter's own Salt module declines with an error instead. Refused holds the error's message.
-	fromModule := strings.Contains(r.Refused, unmatchedText)
+	fromModule := strings.Contains(r.SaltError, unmatchedText)
 	return fromScript || fromModule
 }
 

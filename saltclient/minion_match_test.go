@@ -48,7 +48,7 @@ func TestCommandsCheckMinionData(t *testing.T) {
 			continue
 		}
 		s := newTestStarter()
-		s.Module = true
+		s.UseSaltModule = true
 		if match := mustPublication(t, s, job).Kwargs["match"]; direct["template"] != "jinja" ||
 			!slices.Equal(match.([]string), c.terms) {
 			t.Errorf("%s: module match = %q, direct = %v, want the case's terms and a jinja template",

@@ -50,7 +50,7 @@ func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, fact
 // refusalPeriod is short if a master has minion_data_cache off, because nothing then shows that a role has changed.
 func (m *Masters) refusalPeriod() time.Duration {
 	// The health may come from another node, and released nodes send this fact only as a note.
-	hasNoCache := func(c *masterConnection) bool { return strings.Contains(c.state().Health.Notes, noDataCacheNote) }
+	hasNoCache := func(c *masterConnection) bool { return strings.Contains(c.state().Health.Warnings, noDataCacheNote) }
 	if slices.ContainsFunc(m.lastListedConnections(), hasNoCache) {
 		return questionPause
 	}
@@ -60,8 +60,8 @@ func (m *Masters) refusalPeriod() time.Duration {
 // canAsk reports whether minions can be sent e as a question. Through salt-api, that takes cmd.run_all, which sites
 // that launch through Saltpeter's Salt module may forbid.
 func (m *Masters) canAsk(e TargetExpression) bool {
-	mayRunCommands := m.Gathers() || !m.usesAPI()
-	return e.termsCheckableByMinion() != nil && m.opts.QuestionID != nil && mayRunCommands
+	mayRunCommands := m.CombinesLaunches() || !m.usesAPI()
+	return e.termsCheckableByMinion() != nil && m.opts.NewSaltJobID != nil && mayRunCommands
 }
 
 func (m *Masters) usesAPI() bool {
@@ -105,7 +105,7 @@ func (m *Masters) askMinions(
 // matchQuestion returns the Salt job that asks minions whether they match e. It requires canAsk.
 func (m *Masters) matchQuestion(e TargetExpression, minions []string) Publication {
 	kwargs := map[string]any{"tgt": e.termsCheckableByMinion()}
-	return Publication{ID: m.opts.QuestionID(minions), Function: matchFunction, Kwargs: kwargs}
+	return Publication{ID: m.opts.NewSaltJobID(minions), Function: matchFunction, Kwargs: kwargs}
 }
 
 // parseAnswer reads a minion's reply to that question.

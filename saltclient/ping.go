@@ -35,9 +35,9 @@ const (
 // needAllMachines is the value of a job's NumberOfTargets if the job runs on all matching machines.
 const needAllMachines = 0
 
-// Ping pings machines, and calls answered for each one as it replies. It returns when all machines have replied, or at
-// ctx's deadline. An error means that no master completed the ping.
-func (m *Masters) Ping(ctx context.Context, machines []string, answered func(machine string)) error {
+// PingMachines pings machines, and calls answered for each one as it replies. It returns when all machines have
+// replied, or at ctx's deadline. An error means that no master completed the ping.
+func (m *Masters) PingMachines(ctx context.Context, machines []string, answered func(machine string)) error {
 	up, err := m.ping(ctx, machines, pingOptions{onReply: answered})
 	if err == nil {
 		m.history.recordMissedPings(machines, up)
@@ -45,8 +45,8 @@ func (m *Masters) Ping(ctx context.Context, machines []string, answered func(mac
 	return err
 }
 
-// Locate finds out which master each machine listens to, if there are several. Call it before [Masters.Execute].
-func (m *Masters) Locate(ctx context.Context, machines []string) {
+// RefreshRoutes finds out which master each machine listens to, if there are several. Call it before [Masters.Execute].
+func (m *Masters) RefreshRoutes(ctx context.Context, machines []string) {
 	if len(m.allConnections()) < 2 {
 		return
 	}

@@ -34,7 +34,7 @@ func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, 
 
 	// For a majority of the machines, the master may target the filter expression instead of listing them.
 	isMajority := 2*len(machines) > p.total
-	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
+	ping := Ping{Minions: machines, Filter: p.filter, CoversMostMatches: isMajority, IdleTimeout: p.idleTimeout}
 	err := c.ping(ctx, timeout, ping, func(machine string) {
 		p.history.recordPingReply(machine, c.getMaster().Name())
 		p.handleReply(machine)

@@ -41,7 +41,7 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 	})
 }
 
-// If the ping was never sent, Ping must fail instead of reporting the machines as down.
+// If the ping was never sent, PingMachines must fail instead of reporting the machines as down.
 func TestPingFailsIfMasterHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{}, &stubMaster{name: "a", keys: []string{"m1"}, hangs: true})
@@ -55,7 +55,7 @@ func TestPingFailsIfRemoteNodeHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master {
-			return []Master{&RemoteMaster{Node: "n2", Ask: func(ctx context.Context, _ []byte) ([]byte, error) {
+			return []Master{&RemoteMaster{Node: "n2", RoundTrip: func(ctx context.Context, _ []byte) ([]byte, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}}}
@@ -94,10 +94,10 @@ func TestAPIPingLeavesRunnersFree(t *testing.T) {
 	})
 }
 
-// pingAndWait returns the machines that reply to [Masters.Ping], sorted by name.
+// pingAndWait returns the machines that reply to [Masters.PingMachines], sorted by name.
 func pingAndWait(ctx context.Context, m *Masters, machines []string) (up []string, err error) {
 	var mu sync.Mutex
-	err = m.Ping(ctx, machines, func(machine string) {
+	err = m.PingMachines(ctx, machines, func(machine string) {
 		mu.Lock()
 		defer mu.Unlock()
 		up = append(up, machine)

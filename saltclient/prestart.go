@@ -15,7 +15,7 @@ import (
 
 // Starting a wrapper through Salt takes time. A standby wrapper avoids that delay: it is started before a job is due,
 // connects to a node, and waits there for launches. This file starts standby wrappers, and implements
-// scheduler.Prestarter.
+// scheduler.StandbyLauncher.
 //
 // A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
 // own grains and pillar. Judge makes that check separately.
@@ -25,7 +25,7 @@ import (
 //
 // The caller must set the Publication's ID and Target fields.
 func (s *PublicationBuilder) StandbyPublication(job *model.Job, spread time.Duration) (*Publication, error) {
-	if identity := s.Identity(); identity != model.IdentitySaltKey {
+	if identity := s.IdentityMode(); identity != model.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
 	}
 
@@ -47,8 +47,8 @@ func (s *PublicationBuilder) StandbyPublication(job *model.Job, spread time.Dura
 	}
 
 	// The minion starts the wrapper either with Saltpeter's own Salt module or with a shell command. In both, "place"
-	// tells the wrapper which launches it accepts (see Masters.Place).
-	if s.Module {
+	// tells the wrapper which launches it accepts (see Masters.StandbyKey).
+	if s.UseSaltModule {
 		return &Publication{Function: "saltpeter.wait", Kwargs: map[string]any{
 			"cluster": payload.cluster,
 			"urls":    strings.Join(payload.urls, ","),
@@ -78,11 +78,11 @@ func (s *PublicationBuilder) StandbyPublication(job *model.Job, spread time.Dura
 	}, nil
 }
 
-// Place returns the path of the job's wrapper binary. Jobs with the same path can share standby wrappers.
-// Place returns "" if the job can't use standby wrappers.
+// StandbyKey returns the path of the job's wrapper binary. Jobs with the same path can share standby wrappers.
+// StandbyKey returns "" if the job can't use standby wrappers.
 //
-// Place implements scheduler.Prestarter.
-func (m *Masters) Place(job *model.Job) string {
+// StandbyKey implements scheduler.StandbyLauncher.
+func (m *Masters) StandbyKey(job *model.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() && !target.canIntersectWithMinions() {
 		return "" // Judge could not limit its ping to the machines that match the target
@@ -98,15 +98,15 @@ func (e TargetExpression) canIntersectWithMinions() bool {
 	return e.intersectWithMinions(anyMinions).Type != "list"
 }
 
-// Judged reports whether the job selects its machines by Salt grains or pillar data. If so, each machine must check for
-// itself whether it matches. Judged implements scheduler.Prestarter.
-func (m *Masters) Judged(job *model.Job) bool {
+// NeedsMatchConfirmation reports whether the job selects its machines by Salt grains or pillar data. If so, each
+// machine must check for itself whether it matches. NeedsMatchConfirmation implements scheduler.StandbyLauncher.
+func (m *Masters) NeedsMatchConfirmation(job *model.Job) bool {
 	return jobTargetExpression(job).dependsOnMinionData()
 }
 
-// Judge calls onConfirmed for each of the machines that replies that its own Salt grains or pillar match the job's
-// target. It implements scheduler.Prestarter.
-func (m *Masters) Judge(
+// ConfirmMatch calls onConfirmed for each of the machines that replies that its own Salt grains or pillar match the
+// job's target. It implements scheduler.StandbyLauncher.
+func (m *Masters) ConfirmMatch(
 	ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string),
 ) error {
 	e := jobTargetExpression(job)
@@ -172,16 +172,17 @@ func (m *Masters) confirmByPing(
 	return m.ping(ctx, machines, opts)
 }
 
-// Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the
-// wrappers connect, so that they don't all connect at once. Summon implements scheduler.Prestarter.
-func (m *Masters) Summon(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error {
-	buildStandbyPublication := m.opts.Waiting
+// StartStandby starts wrappers on the given machines before the job is due. The spread argument is the period over
+// which the wrappers connect, so that they don't all connect at once. StartStandby implements
+// scheduler.StandbyLauncher.
+func (m *Masters) StartStandby(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error {
+	buildStandbyPublication := m.opts.StandbyPublication
 	p, err := buildStandbyPublication(job, spread)
 	if err != nil {
 		return err
 	}
-	p.ID = m.opts.QuestionID(machines) // a Salt job ID that no real launch uses
-	const viaAllMasters = true         // a repeat would come too late for the next start
+	p.ID = m.opts.NewSaltJobID(machines) // a Salt job ID that no real launch uses
+	const viaAllMasters = true           // a repeat would come too late for the next start
 	err = m.publishToAllMachines(ctx, p, &model.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.

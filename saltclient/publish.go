@@ -59,8 +59,8 @@ func (m *Masters) publishFollowUp(
 		return err
 	}
 	p.Target = jobTargetExpression(&job)
-	p.ID = m.opts.QuestionID(launch.Machines) // a minion ignores a job ID that it has seen
-	p.payload = nil                           // each master's bundle would have another ID
+	p.ID = m.opts.NewSaltJobID(launch.Machines) // a minion ignores a job ID that it has seen
+	p.payload = nil                             // each master's bundle would have another ID
 	m.history.recordAttempt(launch)
 	const viaAllMasters = true
 	return m.publishToAllMachines(ctx, p, launch, &job, viaAllMasters)
@@ -147,7 +147,7 @@ func (m *Masters) publishToGroup(
 	// later attempt sends it on its own. Moving on to the next master is part of the same attempt.
 	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
 	supportsBundling := p.payload != nil
-	canBundle := supportsBundling && isSmallList && m.Gathers() // Gathers reports whether bundling is enabled
+	canBundle := supportsBundling && isSmallList && m.CombinesLaunches() // Gathers reports whether bundling is enabled
 	publishedBy, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
 
 	var expected []string
@@ -174,6 +174,6 @@ func (m *Masters) WrapperConnected(id model.LaunchID, machine string) {
 	}
 }
 
-// Certain reports whether a successful Publish guarantees that all wrappers have started. With Salt it never does,
-// because a minion misses the launch if it is down or listens to another master.
-func (m *Masters) Certain() bool { return false }
+// IsPublishReliable reports whether a successful Publish guarantees that all wrappers have started. With Salt it never
+// does, because a minion misses the launch if it is down or listens to another master.
+func (m *Masters) IsPublishReliable() bool { return false }

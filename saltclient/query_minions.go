@@ -33,7 +33,7 @@ var errNoMasterAccepted = errors.New("no master accepted the request")
 // Reply is a machine's result from Masters.QueryMinions, with the time that it took to arrive.
 type Reply struct {
 	Return
-	After time.Duration // time from the request until a poll found the return
+	Elapsed time.Duration // time from the request until a poll found the return
 }
 
 // QueryMinions runs the Salt job p on the given machines. It returns their replies by machine, once all have replied or
@@ -60,7 +60,7 @@ func (m *Masters) queryEachMinion(
 func newMinionReturnCollector(
 	ctx context.Context, p Publication, machines []string, onReply func(Return),
 ) *minionReturnCollector {
-	p.Output = maxMinionReplyBytes
+	p.OutputLimit = maxMinionReplyBytes
 	targets := []TargetExpression{p.Target}
 	if p.Target.Type == "" {
 		targets = nil
@@ -120,7 +120,7 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	for sleep.For(rc.ctx, interval) {
 		polledAt := time.Now()
 		returns, _ := queryMaster(rc.ctx, c, masterCallTimeout, func(ctx context.Context, m Master) ([]Return, error) {
-			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
+			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.OutputLimit)
 		})
 		rc.addReturns(returns) // errors are ignored, because the next poll retries
 		interval = min(2*interval, maxReturnPollInterval, minReturnPollInterval+10*time.Since(polledAt))
@@ -159,7 +159,7 @@ func (rc *minionReturnCollector) addReturns(returns []Return) {
 	defer rc.mu.Unlock()
 	for _, r := range returns {
 		if _, known := rc.replies[r.Minion]; !known {
-			rc.replies[r.Minion] = Reply{Return: r, After: time.Since(rc.start)}
+			rc.replies[r.Minion] = Reply{Return: r, Elapsed: time.Since(rc.start)}
 			rc.onReply(r)
 		}
 	}

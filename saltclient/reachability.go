@@ -60,7 +60,7 @@ func (r *minionReachability) probeDue() bool {
 // runMinionProbeLoop regularly probes each master, until ctx is done. It is idle while this node is not the leader.
 func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	for sleep.For(ctx, probeDueCheckInterval) {
-		if m.opts.Leads == nil || !m.opts.Leads() {
+		if m.opts.IsLeader == nil || !m.opts.IsLeader() {
 			continue
 		}
 		m.forEachConnection(func(c *masterConnection) {
@@ -79,7 +79,7 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 }
 
 // ProbeMinions probes each master right now, and returns the masters' states. It is meant for diagnostics, so it sets
-// MasterState.Silent after just one failed probe.
+// MasterState.NoMinionReplies after just one failed probe.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *masterConnection) { m.probeMaster(ctx, c, masterCallTimeout) })
 
@@ -89,7 +89,7 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 		states[i] = c.state()
 		c.mu.Lock()
 		masterWorks := c.err == nil
-		states[i].Silent = masterWorks && c.reachability.failedProbes > 0
+		states[i].NoMinionReplies = masterWorks && c.reachability.failedProbes > 0
 		c.mu.Unlock()
 	}
 	return states
@@ -99,7 +99,7 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 // it records a failed probe. It does nothing if the master has no minions.
 func (m *Masters) probeMaster(ctx context.Context, c *masterConnection, timeout time.Duration) {
 	c.mu.Lock()
-	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key
+	minions := slices.Collect(maps.Keys(c.fingerprints.ByMinion)) // all minions with an accepted key
 	// A failing master is probed only if its own key has changed since the last reply from a minion.
 	shouldProbe := c.err == nil || c.reachability.masterKeyChanged
 	sampleSize := probeSampleSize

@@ -14,9 +14,9 @@ import (
 // RemoteMaster is a Master that forwards calls to another node's master over the cluster connection.
 type RemoteMaster struct {
 	Node string // name of the other node
-	// Ask sends a request to the other node, which handles it with ServeRemote, and returns the response. Its error
-	// must wrap ErrOutcomeUnknown if the request may have arrived.
-	Ask func(ctx context.Context, request []byte) ([]byte, error)
+	// RoundTrip sends a request to the other node, which handles it with ServeRemote, and returns the response. Its
+	// error must wrap ErrOutcomeUnknown if the request may have arrived.
+	RoundTrip func(ctx context.Context, request []byte) ([]byte, error)
 	// Term returns the term in which this node is the leader, or 0 if it is not. Only the leader may publish, and the
 	// other node rejects a publish if it knows of a newer term.
 	Term func() uint64
@@ -85,7 +85,7 @@ func (r *RemoteMaster) roundTrip(ctx context.Context, req *remoteRequest) (remot
 		return remoteResponse{}, fmt.Errorf("encode request: %w", err)
 	}
 
-	data, err = r.Ask(ctx, data)
+	data, err = r.RoundTrip(ctx, data)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return remoteResponse{}, ctx.Err()

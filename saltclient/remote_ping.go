@@ -39,7 +39,8 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 		}
 	})
 	resp, err := r.roundTrip(ctx, &remoteRequest{
-		Kind: kindPing, PingID: id, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet,
+		Kind: kindPing, PingID: id, Minions: p.Minions, Target: p.Filter, Most: p.CoversMostMatches,
+		Quiet: p.IdleTimeout,
 	})
 	stopPolling()
 	polling.Wait()
@@ -88,7 +89,7 @@ func (req *remoteRequest) ping(ctx context.Context, master Master) ([]string, er
 		cancel:      cancel,
 		up:          make(map[string]bool, len(req.Minions)),
 	}
-	ping := Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet}
+	ping := Ping{Minions: req.Minions, Filter: req.Target, CoversMostMatches: req.Most, IdleTimeout: req.Quiet}
 	err := master.Ping(pingCtx, ping, collector.handleReply)
 	if endedByCollector := pingCtx.Err() != nil && ctx.Err() == nil; endedByCollector {
 		err = nil

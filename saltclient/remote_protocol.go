@@ -80,7 +80,7 @@ type remoteResponse struct {
 
 // wireErrorClasses lists the errors that a response from another node can wrap. A response identifies its error by the
 // position in this list, so only append new ones.
-var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
+var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrInvalidExpression, ErrNoKey}
 
 // encodeError stores err in the response. An error that wraps none of wireErrorClasses is sent as ErrOutcomeUnknown.
 func (resp *remoteResponse) encodeError(err error) {

@@ -81,11 +81,11 @@ func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	return page, false
 }
 
-// outputFields returns pointers to the three strings that hold output. One of them is Refused, the error message from
+// outputFields returns pointers to the three strings that hold output. One of them is SaltError, the error message from
 // Salt when a function can't run at all.
 //
 // The order must not change, because nodes rely on it when they transfer output in pages.
-func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
+func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.SaltError} }
 
 // outputSize returns the total length of r's output strings, in bytes.
 func (r *Return) outputSize() (n int) {

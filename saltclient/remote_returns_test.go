@@ -39,13 +39,13 @@ func TestRemoteReturnsPaging(t *testing.T) {
 			r.Stdout, r.Stderr = strings.Repeat("ö", 700<<10), strings.Repeat("x", 200<<10)
 		case 200:
 			// This return fills one page exactly.
-			r.Refused = strings.Repeat("y", returnsPageBytes-returnOverheadBytes-len(r.Minion)-r.outputSize())
+			r.SaltError = strings.Repeat("y", returnsPageBytes-returnOverheadBytes-len(r.Minion)-r.outputSize())
 		}
 		master.returns, all = append(master.returns, r), append(all, r.Minion)
 	}
 	requests := 0
 	linkErr := errors.New("link lost")
-	r := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+	r := &RemoteMaster{Node: "n2", RoundTrip: func(ctx context.Context, request []byte) ([]byte, error) {
 		requests++
 		if requests == 5 && linkErr != nil {
 			return nil, linkErr
@@ -64,7 +64,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	if got, err = r.Returns(t.Context(), 1, all, 1<<20); err != nil || !slices.Equal(got, master.returns) {
 		t.Errorf("got %d of %d returns, %v, want all of them intact", len(got), len(all), err)
 	}
-	evicting := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+	evicting := &RemoteMaster{Node: "n2", RoundTrip: func(ctx context.Context, request []byte) ([]byte, error) {
 		defer func() {
 			master.returns = slices.DeleteFunc(slices.Clone(master.returns),
 				func(r Return) bool { return r.Minion == "m007" })
@@ -76,7 +76,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	}
 }
 
-// If paging takes longer than slowMasterResultsWait, Returned keeps the complete returns so far, and the next call
+// If paging takes longer than slowMasterResultsWait, FetchResults keeps the complete returns so far, and the next call
 // fetches more.
 func TestReturnedOverSlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -85,7 +85,7 @@ func TestReturnedOverSlowLink(t *testing.T) {
 			r := Return{Minion: fmt.Sprintf("m%02d", i), Stdout: strings.Repeat("x", 300<<10)}
 			master.returns, launch.Machines = append(master.returns, r), append(launch.Machines, r.Minion)
 		}
-		slow := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+		slow := &RemoteMaster{Node: "n2", RoundTrip: func(ctx context.Context, request []byte) ([]byte, error) {
 			if !sleep.For(ctx, 100*time.Millisecond) {
 				return nil, ctx.Err()
 			}
@@ -95,7 +95,7 @@ func TestReturnedOverSlowLink(t *testing.T) {
 		m.opts.Masters = func() []Master { return []Master{&stubMaster{name: "a"}, slow} }
 		polls := 0
 		for ; len(launch.Machines) > 0; polls++ {
-			got, err := m.Returned(t.Context(), launch, &model.Job{OutputLimit: 1 << 20})
+			got, err := m.FetchResults(t.Context(), launch, &model.Job{OutputLimit: 1 << 20})
 			if err != nil || len(got) == 0 {
 				t.Fatalf("poll %d: got %d returns, %v, want at least one", polls, len(got), err)
 			}

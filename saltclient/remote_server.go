@@ -74,10 +74,10 @@ func (req *remoteRequest) execute(
 	case kindClock:
 		resp.Clock = time.Since(clockOrigin)
 	case kindKeyStatuses:
-		resp.KeyStatuses, err = master.Standings(ctx, req.Minions)
+		resp.KeyStatuses, err = master.KeyStatuses(ctx, req.Minions)
 	case kindFingerprints:
 		resp.Fingerprints = new(KeyFingerprints)
-		*resp.Fingerprints, err = master.KeyMarks(ctx, req.KnownState)
+		*resp.Fingerprints, err = master.KeyFingerprints(ctx, req.KnownState)
 	default:
 		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, req.Kind)
 	}

@@ -33,7 +33,9 @@ func (master *recordingMaster) Returns(_ context.Context, id model.LaunchID, _ [
 }
 
 func (master *recordingMaster) Health(context.Context) (Health, error) {
-	return Health{Version: "3008.5", Took: time.Second, Filtered: true, Minions: 7, Notes: "slow"}, master.err
+	return Health{
+		Version: "3008.5", ResponseTime: time.Second, HasZMQFiltering: true, Minions: 7, Warnings: "slow",
+	}, master.err
 }
 
 // newRemote returns a RemoteMaster that leads in term 5 and is served by master.
@@ -41,7 +43,7 @@ func newRemote(master *recordingMaster, newestTerm uint64) *RemoteMaster {
 	return &RemoteMaster{
 		Node: "n2",
 		Term: func() uint64 { return 5 },
-		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+		RoundTrip: func(ctx context.Context, request []byte) ([]byte, error) {
 			return ServeRemote(ctx, master, newestTerm, request)
 		},
 	}
@@ -156,7 +158,7 @@ func TestRemotePublishDeadline(t *testing.T) {
 			r := &RemoteMaster{
 				Node: "n2",
 				Term: func() uint64 { return 5 },
-				Ask: func(ctx context.Context, b []byte) ([]byte, error) {
+				RoundTrip: func(ctx context.Context, b []byte) ([]byte, error) {
 					var req remoteRequest
 					if err := cborDecoder.Unmarshal(b, &req); err != nil {
 						return nil, err
@@ -209,9 +211,9 @@ func TestRemoteRejectsOlderTerm(t *testing.T) {
 func TestRemoteTransportErrors(t *testing.T) {
 	remoteReturning := func(b []byte, err error) *RemoteMaster {
 		return &RemoteMaster{
-			Node: "n2",
-			Term: func() uint64 { return 1 },
-			Ask:  func(context.Context, []byte) ([]byte, error) { return b, err },
+			Node:      "n2",
+			Term:      func() uint64 { return 1 },
+			RoundTrip: func(context.Context, []byte) ([]byte, error) { return b, err },
 		}
 	}
 	for _, c := range []struct {
@@ -243,7 +245,7 @@ func TestRemotePingReportsRepliesEarly(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
 		start, repliedAfter := time.Now(), map[string]time.Duration{}
-		err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
+		err := m.PingMachines(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
 			func(machine string) { repliedAfter[machine] = time.Since(start) })
 		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 ||
 			repliedAfter["m1"] != remotePingPollInterval || elapsed < 14*time.Second {
@@ -258,10 +260,10 @@ func TestResolveExpressionRejectedByAllMasters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		for _, s := range []*stubMaster{a, b} {
-			s.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
+			s.setError(fmt.Errorf("%w: unknown nodegroup x", ErrInvalidExpression))
 		}
 		if _, err := m.Resolve(t.Context(), *webJob, nil, false); model.CodeOf(err) != model.CodeInvalid ||
-			!errors.Is(err, ErrExpression) {
+			!errors.Is(err, ErrInvalidExpression) {
 			t.Error(err)
 		}
 	})
@@ -297,7 +299,7 @@ func newDistantRemote(node string, master Master) *RemoteMaster {
 	return &RemoteMaster{
 		Node: node,
 		Term: func() uint64 { return 5 },
-		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+		RoundTrip: func(ctx context.Context, request []byte) ([]byte, error) {
 			response, err := ServeRemote(ctx, master, 5, request)
 			if !sleep.For(ctx, time.Millisecond) {
 				return nil, ctx.Err()
@@ -333,7 +335,7 @@ func TestLocateFindsMinionsOfSeveralOtherNodes(t *testing.T) {
 			m := newStubMasters(Limits{})
 			m.opts.Masters = func() []Master { return masters }
 
-			m.Locate(t.Context(), all)
+			m.RefreshRoutes(t.Context(), all)
 
 			for minion, master := range listensTo {
 				master.published = nil
@@ -431,8 +433,8 @@ func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
 				"m1": 3 * time.Second, "m2": time.Second, "m3": 100 * time.Millisecond,
 			}}
 			remote := newDistantRemote("n2", master)
-			ask, pings, polls := remote.Ask, 0, 0
-			remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+			ask, pings, polls := remote.RoundTrip, 0, 0
+			remote.RoundTrip = func(ctx context.Context, request []byte) ([]byte, error) {
 				var req remoteRequest
 				if err := cborDecoder.Unmarshal(request, &req); err != nil {
 					return nil, err
@@ -467,8 +469,8 @@ func TestPingFailsIfLinkBreaksAfterFirstReply(t *testing.T) {
 		remote := newDistantRemote("n2", &delayingMaster{
 			delays: map[string]time.Duration{"m1": 100 * time.Millisecond, "m2": 2 * time.Second},
 		})
-		ask, breaksAt := remote.Ask, time.Now().Add(time.Second)
-		remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+		ask, breaksAt := remote.RoundTrip, time.Now().Add(time.Second)
+		remote.RoundTrip = func(ctx context.Context, request []byte) ([]byte, error) {
 			linkCtx, cancel := context.WithDeadline(ctx, breaksAt)
 			defer cancel()
 			response, err := ask(linkCtx, request)
@@ -488,7 +490,7 @@ func TestPingFailsIfLinkBreaksAfterFirstReply(t *testing.T) {
 
 func TestPingThatCallerEndsSucceedsAndLeavesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMasterConnection(Limits{InFlight: 1, Publishes: 1, Bytes: 1 << 20})
+		c := newMasterConnection(Limits{InFlight: 1, PublishesPerSecond: 1, BytesPerSecond: 1 << 20})
 		master := &delayingMaster{delays: map[string]time.Duration{"m1": 100 * time.Millisecond}}
 		const isOnlyMaster = true
 		c.setMaster(newDistantRemote("n2", master), isOnlyMaster)

@@ -97,7 +97,7 @@ func (m *Masters) sendRenewal(ctx context.Context, machine string, masters []str
 		switch {
 		case reply.Code == brokenPillarCode:
 			return pillarIsBroken
-		case !hasReplied, reply.Code != 0, reply.Refused != "", m.hasPillarCache(master):
+		case !hasReplied, reply.Code != 0, reply.SaltError != "", m.hasPillarCache(master):
 			outcome = notRenewed
 		}
 	}
@@ -105,8 +105,8 @@ func (m *Masters) sendRenewal(ctx context.Context, machine string, masters []str
 }
 
 func (m *Masters) renewalPublication(step renewalStep, machine string) Publication {
-	p := Publication{ID: m.opts.QuestionID([]string{machine}), Function: step.function}
-	if mayRunCommands := m.Gathers(); mayRunCommands {
+	p := Publication{ID: m.opts.NewSaltJobID([]string{machine}), Function: step.function}
+	if mayRunCommands := m.CombinesLaunches(); mayRunCommands {
 		p.Function = "cmd.run_all"
 		p.Kwargs = map[string]any{"cmd": step.template, "template": "jinja", "python_shell": true}
 	}

@@ -80,7 +80,7 @@ func targetMismatchCommandLine(shell, reason string) string {
 // IsWindowsShellMissing reports whether a Windows minion could not run a command because it lacks the requested shell.
 // It does not detect a missing shell on other systems, where Salt's error message is different.
 func (r *Return) IsWindowsShellMissing() bool {
-	saltError := r.Refused
+	saltError := r.SaltError
 	// Salt's reply has no code for this error.
 	return strings.Contains(saltError, "shell binary not found")
 }

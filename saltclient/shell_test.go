@@ -51,7 +51,7 @@ func TestUnmatchedScriptUsesJobShell(t *testing.T) {
 }
 
 func TestMissingWindowsShellIsExplained(t *testing.T) {
-	refusal := Return{Minion: "win", Code: 1, Refused: "ERROR: shell binary not found: None"}
+	refusal := Return{Minion: "win", Code: 1, SaltError: "ERROR: shell binary not found: None"}
 	if got := refusal.errorText(); got != windowsHint {
 		t.Errorf("error of a wrapper launch = %q, want %q", got, windowsHint)
 	}
@@ -60,7 +60,7 @@ func TestMissingWindowsShellIsExplained(t *testing.T) {
 		model.ShellPowerShell: "powershell is not in the minion's PATH",
 	} {
 		got := refusal.toWrapperlessResult(shell)
-		if got.Code != 1 || got.Text != want || string(got.Output) != refusal.Refused+"\n"+want {
+		if got.Code != 1 || got.Text != want || string(got.Output) != refusal.SaltError+"\n"+want {
 			t.Errorf("%q: result = %+v, want a failure that says %q", shell, got, want)
 		}
 	}
@@ -74,7 +74,7 @@ func TestShellStartErrorOmitsEnvironment(t *testing.T) {
 		context:                            "can't start pwsh", // cut off by the output limit
 		"ERROR: User 'x' is not available": "ERROR: User 'x' is not available",
 	} {
-		got := Return{Code: 1, Refused: saltError}.toWrapperlessResult(model.ShellPwsh)
+		got := Return{Code: 1, SaltError: saltError}.toWrapperlessResult(model.ShellPwsh)
 		if got.Code != 1 || got.Text != "salt: "+want || string(got.Output) != want {
 			t.Errorf("%q: result = %+v, want a failure that says %q", saltError, got, want)
 		}

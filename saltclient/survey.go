@@ -58,7 +58,7 @@ func (m *Masters) collectReplies(ctx context.Context, s survey) map[string]map[s
 			return
 		}
 		if !s.isAskedOnce {
-			p.ID = m.opts.QuestionID(s.machines)
+			p.ID = m.opts.NewSaltJobID(s.machines)
 		}
 		collector := newMinionReturnCollector(ctx, p, s.machines, func(r Return) { addReply(master, r) })
 		defer collector.cancel()

@@ -35,11 +35,11 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	fleet.UpdateMinion("web", func(m *salttest.Minion) { m.UncachedOn = []string{"two"} })
 	one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 	starter := saltclient.PublicationBuilder{
-		Cluster:  "c",
-		Module:   module,
-		Identity: func() string { return model.IdentityToken },
-		URLs:     func(*model.Job) []string { return []string{"wss://h:1"} },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "t", "p", nil },
+		Cluster:       "c",
+		UseSaltModule: module,
+		IdentityMode:  func() string { return model.IdentityToken },
+		URLs:          func(*model.Job) []string { return []string{"wss://h:1"} },
+		Secrets:       func(model.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	m := saltclient.NewMasters(saltclient.Options{
 		Masters:     func() []saltclient.Master { return []saltclient.Master{one, two} },
@@ -77,7 +77,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		t.Fatal(err)
 	}
 	assertExecutions(launch.ID)
-	failures := m.Refused(t.Context(), launch.ID, []string{"web", "db000"})
+	failures := m.LaunchFailures(t.Context(), launch.ID, []string{"web", "db000"})
 	if len(failures) != 1 || !failures[0].Unmatched ||
 		!strings.HasPrefix(failures[0].Text, "web started no wrapper: ") ||
 		!strings.Contains(failures[0].Text, "does not match") ||
@@ -97,7 +97,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		t.Fatal(unreached, err)
 	}
 	assertExecutions(launch.ID)
-	returned, err := m.Returned(t.Context(), launch, job)
+	returned, err := m.FetchResults(t.Context(), launch, job)
 	i := slices.IndexFunc(returned, func(r model.WrapperlessResult) bool { return r.Machine == "web" })
 	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
 		t.Errorf("web is at index %d of %d results, err = %v, want it declined as unmatched", i, len(returned), err)

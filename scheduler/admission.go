@@ -21,11 +21,13 @@ const (
 	maxAskAgainDelay = 10 * time.Second
 )
 
-// Admit waits for the turn of a wrapper that asks to start. The caller must call done once it has decided the request.
-// If done is nil, the wrapper must instead ask again after the returned delay.
-func (s *Scheduler) Admit(ctx context.Context, req *model.GrantRequest) (done func(), askAgainAfter time.Duration) {
+// AdmitGrantRequest waits for the turn of a wrapper that asks to start. The caller must call done once it has decided
+// the request. If done is nil, the wrapper must instead ask again after the returned delay.
+func (s *Scheduler) AdmitGrantRequest(
+	ctx context.Context, req *model.GrantRequest,
+) (done func(), askAgainAfter time.Duration) {
 	l, ref := s.current.Load(), req.Ref
-	if (l == nil && req.HasReloaded) || (l != nil && l.needsRulingBeforeGrant(req)) {
+	if (l == nil && req.MinionReloaded) || (l != nil && l.needsRulingBeforeGrant(req)) {
 		return nil, rulingPollInterval
 	}
 	if l == nil {
@@ -74,7 +76,7 @@ func (l *leaderTermState) newTicket(runNum uint64, machines int) *queueTicket {
 	}
 	ticket.job = run.Job
 
-	deadlineMillis, _ := view.StartBy(runNum)
+	deadlineMillis, _ := view.StartDeadline(runNum)
 	if job, ok := view.Definition(run.Digest); ok && job.FinishWithin > 0 {
 		finishBy := run.ClaimedMillis + job.FinishWithin.Milliseconds()
 		if deadlineMillis == 0 || finishBy < deadlineMillis {
@@ -82,7 +84,7 @@ func (l *leaderTermState) newTicket(runNum uint64, machines int) *queueTicket {
 		}
 	}
 	if deadlineMillis != 0 {
-		ticket.deadline = ticket.since + time.UnixMilli(deadlineMillis).Sub(l.options.Wall())
+		ticket.deadline = ticket.since + time.UnixMilli(deadlineMillis).Sub(l.options.WallClock())
 	}
 	return ticket
 }

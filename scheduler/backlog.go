@@ -33,7 +33,7 @@ func (l *leaderTermState) queues() [3]*launchQueue {
 }
 
 // isBacklogLocked reports whether a job's machines have waited long for the nodes.
-func (q *launchQueue) isBacklogLocked(job string, share backlog.Share) bool {
+func (q *launchQueue) isBacklogLocked(job string, share backlog.JobBacklog) bool {
 	return share.LaunchAge >= backlog.MinAge && (q.isOverloaded == nil || q.isOverloaded(job, share.LaunchAge))
 }
 
@@ -45,7 +45,7 @@ func (q *launchQueue) addBacklog(shares backlog.ByJob) {
 		if now-at > lostStartMemory {
 			delete(q.lostStartAt, name)
 		} else {
-			shares.Add(name, backlog.Share{LostStart: true})
+			shares.Add(name, backlog.JobBacklog{CausedSkip: true})
 		}
 	}
 	for name, job := range q.jobs {
@@ -55,26 +55,28 @@ func (q *launchQueue) addBacklog(shares backlog.ByJob) {
 	}
 }
 
-func (j *queuedJob) share(now time.Duration) (sum backlog.Share) {
+func (j *queuedJob) share(now time.Duration) (sum backlog.JobBacklog) {
 	for _, ticket := range slices.Concat(j.requests, j.launches) {
-		sum = sum.Plus(backlog.Share{Machines: ticket.waiting, LaunchAge: now - ticket.since, OldestRun: ticket.run})
+		sum = sum.Plus(backlog.JobBacklog{
+			Machines: ticket.waiting, LaunchAge: now - ticket.since, OldestRun: ticket.run,
+		})
 	}
 	return sum
 }
 
 // backlogOf returns a job's share of the backlog. It also returns how long its runs queue: the time so far, or the time
 // that its last machine still needs at the job's current rate.
-func (q *launchQueue) backlogOf(name string) (share backlog.Share, wait time.Duration) {
+func (q *launchQueue) backlogOf(name string) (share backlog.JobBacklog, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	job := q.jobs[name]
 	if job == nil {
-		return backlog.Share{}, 0
+		return backlog.JobBacklog{}, 0
 	}
 	now := q.clock.now()
 	share = job.share(now)
 	if !q.isBacklogLocked(name, share) {
-		return backlog.Share{}, 0
+		return backlog.JobBacklog{}, 0
 	}
 	machinesPerRun := share.Machines / max(len(job.launches), 1)
 	if job.served >= min(minWindowSize, machinesPerRun) { // fewer say little about the rate
@@ -95,7 +97,7 @@ func (l *leaderTermState) markBackloggedClaims(view View, claims []model.Claim) 
 	onAllNodes := l.options.ClusterBacklog()
 	for i := range claims {
 		claim := &claims[i]
-		var share backlog.Share
+		var share backlog.JobBacklog
 		var wait time.Duration
 		for _, q := range l.queues() {
 			queued, queueWait := q.backlogOf(claim.Job)
@@ -123,7 +125,7 @@ func (l *leaderTermState) recordLostStarts(view View, claims []model.Claim, resu
 		isLost := results[i].Skip == model.SkipOverload
 		if claims[i].DelayedRun != 0 {
 			job, ok := view.Definition(claims[i].Digest)
-			skipsBusyMachines := results[i].Outcome == model.ClaimRun && ok && job.Queue != model.QueueWait
+			skipsBusyMachines := results[i].Outcome == model.ClaimRun && ok && job.OverlapAction != model.QueueWait
 			isLost = skipsBusyMachines || results[i].Skip == model.SkipOverlap
 		}
 		if isLost {

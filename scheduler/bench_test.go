@@ -220,10 +220,10 @@ func driveTenThousandRuns(b *testing.B) {
 	launcher := &fakeLauncher{model: m, machines: []string{"a"}}
 	var finished atomic.Int64
 	s := New(Options{
-		State:    func(term uint64) ReplicatedState { return memoryState{m, term} },
-		Launcher: func(*model.Settings) Launcher { return launcher },
-		Clocks:   singleNodeClocks{},
-		Wall:     m.wall,
+		State:     func(term uint64) ReplicatedState { return memoryState{m, term} },
+		Launcher:  func(*model.Settings) Launcher { return launcher },
+		Clocks:    singleNodeClocks{},
+		WallClock: m.wall,
 	})
 	m.onChange = s.NotifyStateChanged
 	ctx, cancel := context.WithCancel(b.Context())
@@ -244,4 +244,6 @@ func driveTenThousandRuns(b *testing.B) {
 
 type singleNodeClocks struct{}
 
-func (singleNodeClocks) Agreed(context.Context) (time.Duration, bool, error) { return 0, true, nil }
+func (singleNodeClocks) OffsetFromMajority(context.Context) (time.Duration, bool, error) {
+	return 0, true, nil
+}

@@ -71,7 +71,7 @@ func (l *leaderTermState) catchUpMissedRuns(ctx context.Context) {
 // job's schedule excludes postpones catching up, as maintenance does.
 func (l *leaderTermState) eachCatchUpCandidate(yield func(job string, machines []string)) {
 	view := l.state.View()
-	now := l.options.Wall()
+	now := l.options.WallClock()
 	view.CatchUpCandidates(now.UnixMilli(), func(job string, machines []string) {
 		status, ok := view.Job(job)
 		isDayOff := ok && cronexpr.CompileCached(&status.Job.Schedule).ExcludesDay(now)

@@ -207,7 +207,7 @@ func (c *tickClaimLoop) startDuePlannedRuns(ctx context.Context, now time.Time) 
 
 // startDueRetries starts the retries that are due by now, and reports whether there were any.
 func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
-	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaimsPerPlan)
+	due, next := c.leader.state.View().DueRetries(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextRetryMillis = next
 	if len(due) == 0 {
 		return false, nil
@@ -284,7 +284,7 @@ func (c *tickClaimLoop) fillStatus(status *Status) {
 	status.Jobs = c.lastStatus.Jobs
 	status.NextTick = c.lastStatus.NextTick
 	status.NextJob = c.lastStatus.NextJob
-	status.Alarm = c.wallClock.schedulingPausedReason()
+	status.PauseReason = c.wallClock.schedulingPausedReason()
 }
 
 // loadJobsIntoPlanner updates the planner from all active jobs in the replicated state.
@@ -330,7 +330,7 @@ func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time
 	}
 
 	c.leader.log.Warn("high-water marks are in the future, resetting them", "latest", c.latestMark, "now", now.Unix())
-	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
+	if err := c.leader.state.RewindSchedules(ctx, now.Unix()); err != nil {
 		return fmt.Errorf("reset high-water marks: %w", err)
 	}
 	c.loadJobsIntoPlanner()

@@ -46,7 +46,7 @@ type clockMonitor struct {
 
 func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
 	// Round(0) strips the monotonic reading from a time.Time. Comparisons would otherwise use it, and miss every jump.
-	wall := func() time.Time { return options.Wall().Round(0) }
+	wall := func() time.Time { return options.WallClock().Round(0) }
 	c := &clockMonitor{wall: wall, clocks: options.Clocks, log: log}
 	c.lastTrusted = c.readClocks()
 	return c
@@ -165,7 +165,7 @@ func (c *clockMonitor) checkSkew(ctx context.Context, recovery *clockJumpRecover
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()
-	return c.clocks.Agreed(ctx)
+	return c.clocks.OffsetFromMajority(ctx)
 }
 
 // reportSchedulingPaused stores the reason why scheduling is paused, so that users see it in the status. It also logs

@@ -29,22 +29,22 @@ const (
 // DisputeSettler is the part of a [Launcher] that makes a ruling if the copies of a machine's data disagree about
 // a job's targets. Its contexts must last as long as the leader's term, because other callers share the work.
 type DisputeSettler interface {
-	// TargetsMinionData reports whether the job's targets depend on such data. The other methods require that.
-	TargetsMinionData(job *model.Job) bool
-	// FindSuspects returns those of the machines that must not start the job before Settle allows it. It knows only
-	// what earlier matches have shown, and doesn't block.
+	// MatchesByMinionData reports whether the job's targets depend on such data. The other methods require that.
+	MatchesByMinionData(job *model.Job) bool
+	// FindSuspects returns those of the machines that must not start the job before RuleOnSuspects allows it. It knows
+	// only what earlier matches have shown, and doesn't block.
 	FindSuspects(job *model.Job, machines []string) []string
-	// Settle calls report for each machine as soon as it has a ruling, possibly from several goroutines at once. It
-	// returns when all machines have one, or when ctx is done.
-	Settle(
+	// RuleOnSuspects calls report for each machine as soon as it has a ruling, possibly from several goroutines at
+	// once. It returns when all machines have one, or when ctx is done.
+	RuleOnSuspects(
 		ctx context.Context, job *model.Job, machines []string, cause targeting.Suspicion,
 		report func(string, targeting.Ruling),
 	)
-	// SearchForHolders reports whether it has found suspects that no match has shown. The next match includes them.
-	// It returns at once while all masters work, and otherwise may take seconds.
-	SearchForHolders(ctx context.Context, job *model.Job) (hasFound bool)
-	// SettleAhead prepares the rulings that the job's next run will need.
-	SettleAhead(ctx context.Context, job *model.Job)
+	// SearchForUnmatchedSuspects reports whether it has found suspects that no match has shown. The next match includes
+	// them. It returns at once while all masters work, and otherwise may take seconds.
+	SearchForUnmatchedSuspects(ctx context.Context, job *model.Job) (hasFound bool)
+	// PrepareRulings prepares the rulings that the job's next run will need.
+	PrepareRulings(ctx context.Context, job *model.Job)
 }
 
 // suspectGroup is a part of a launch that awaits its rulings.
@@ -57,7 +57,7 @@ type suspectGroup struct {
 // disputeSettlerFor returns nil if the job can have no disputes.
 func (l *leaderTermState) disputeSettlerFor(job *model.Job) DisputeSettler {
 	launcher := l.launcherFor(l.state.View().Settings())
-	if launcher == nil || !launcher.TargetsMinionData(job) {
+	if launcher == nil || !launcher.MatchesByMinionData(job) {
 		return nil
 	}
 	return launcher
@@ -67,11 +67,11 @@ func (l *leaderTermState) disputeSettlerFor(job *model.Job) DisputeSettler {
 func (p *targetPrefetcher) settleAhead(
 	ctx context.Context, settler DisputeSettler, task targetPrefetchTask, job *model.Job,
 ) {
-	if settler.SearchForHolders(ctx, job) {
+	if settler.SearchForUnmatchedSuspects(ctx, job) {
 		task.queuedAt = time.Now()
 		p.queryLauncher(ctx, &task, job)
 	}
-	settler.SettleAhead(ctx, job)
+	settler.PrepareRulings(ctx, job)
 }
 
 // resolveUnprepared asks the launcher for the machines of a run that has no prefetched list.
@@ -79,7 +79,7 @@ func (l *leaderTermState) resolveUnprepared(
 	ctx context.Context, settings *model.Settings, job *model.Job, subset []string, needUp bool,
 ) ([]model.ResolvedMachine, error) {
 	if settler := l.disputeSettlerFor(job); settler != nil {
-		settler.SearchForHolders(ctx, job)
+		settler.SearchForUnmatchedSuspects(ctx, job)
 	}
 	return l.resolveMachinesViaLauncher(ctx, settings, job, subset, needUp)
 }
@@ -132,7 +132,7 @@ func (r *runController) awaitRulings(
 		defer mu.Unlock()
 		rulings[machine] = ruling
 	}
-	settler.Settle(ctx, job, suspects, targeting.FoundByMatch, add)
+	settler.RuleOnSuspects(ctx, job, suspects, targeting.FoundByMatch, add)
 	return rulings
 }
 
@@ -224,11 +224,11 @@ func (l *leaderTermState) needsRulingBeforeGrant(req *model.GrantRequest) bool {
 	defer l.silence.mu.Unlock()
 	target := l.silence.targets[req.Ref]
 	if target == nil || target.batch.publisher == nil {
-		return req.HasReloaded // this leader is still taking the run over
+		return req.MinionReloaded // this leader is still taking the run over
 	}
 	switch p := target.batch.publisher; {
 	case p.settler == nil || target.isRechecked || target.wait == awaitsRuling:
-	case req.HasReloaded:
+	case req.MinionReloaded:
 		target.isRechecked = true
 		p.holdForRulingLocked([]*watchedTarget{target}, targeting.Reloaded)
 	case target.lastRuling.IsGuess:
@@ -266,7 +266,7 @@ func (l *leaderTermState) settleSuspects(ctx context.Context) {
 			apply := func(machine string, ruling targeting.Ruling) {
 				p.queuePart(ctx, &wg, p.applyRuling(machine, ruling, group.cause))
 			}
-			wg.Go(func() { p.settler.Settle(ctx, p.job, group.part.Machines, group.cause, apply) })
+			wg.Go(func() { p.settler.RuleOnSuspects(ctx, p.job, group.part.Machines, group.cause, apply) })
 		}
 	})
 }

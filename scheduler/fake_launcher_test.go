@@ -41,8 +41,8 @@ type fakeLauncher struct {
 	refusals map[string]string // each machine's reason for not starting a wrapper
 }
 
-// Refused implements Launcher.
-func (f *fakeLauncher) Refused(
+// LaunchFailures implements Launcher.
+func (f *fakeLauncher) LaunchFailures(
 	_ context.Context, id model.LaunchID, machines []string,
 ) (refusals []model.WrapperlessResult) {
 	f.mu.Lock()
@@ -82,7 +82,7 @@ func (f *fakeLauncher) Execute(
 	return nil, nil
 }
 
-func (f *fakeLauncher) Returned(
+func (f *fakeLauncher) FetchResults(
 	_ context.Context, launch *model.Launch, _ *model.Job,
 ) ([]model.WrapperlessResult, error) {
 	f.mu.Lock()
@@ -90,7 +90,7 @@ func (f *fakeLauncher) Returned(
 	return slices.Clone(f.returned[launch.ID]), nil
 }
 
-func (f *fakeLauncher) Running(
+func (f *fakeLauncher) FindRunning(
 	ctx context.Context, _ *model.Launch, machines []string,
 ) (running []string, err error) {
 	if err := f.injectFault(ctx, &f.pingFault); err != nil {
@@ -136,7 +136,7 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 	}
 }
 
-func (f *fakeLauncher) Members(job *model.Job) targeting.Members {
+func (f *fakeLauncher) LastRunMembers(job *model.Job) targeting.Members {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return targeting.Members{Current: f.members[job.Name]}
@@ -190,13 +190,13 @@ func (f *fakeLauncher) Publish(
 	return nil
 }
 
-func (f *fakeLauncher) Certain() bool {
+func (f *fakeLauncher) IsPublishReliable() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.uncertain
 }
 
-func (f *fakeLauncher) Ping(ctx context.Context, machines []string, answered func(string)) error {
+func (f *fakeLauncher) PingMachines(ctx context.Context, machines []string, answered func(string)) error {
 	f.model.logf("ping %s", strings.Join(slices.Sorted(slices.Values(machines)), " "))
 	if err := f.injectFault(ctx, &f.pingFault); err != nil && !errors.Is(err, errHung) {
 		return err

@@ -31,7 +31,7 @@ func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch ma
 	var wg sync.WaitGroup
 	for launch, machines := range machinesByLaunch {
 		wg.Go(func() {
-			refusals := launcher.Refused(ctx, launch, machines) // one for each machine that started no wrapper
+			refusals := launcher.LaunchFailures(ctx, launch, machines) // one for each machine that started no wrapper
 			l.silence.recordLaunchRefusals(launch, refusals, l.clock.now())
 		})
 	}

@@ -39,10 +39,10 @@ func (p *launchPublisher) takeTurns(
 	defer queue.leave(ticket)
 
 	waitCtx := ctx
-	deadline, lateReason := leader.state.View().StartBy(waiting.Run)
+	deadline, lateReason := leader.state.View().StartDeadline(waiting.Run)
 	if deadline != 0 {
 		var cancel context.CancelFunc
-		waitCtx, cancel = context.WithTimeout(ctx, time.UnixMilli(deadline).Sub(leader.options.Wall()))
+		waitCtx, cancel = context.WithTimeout(ctx, time.UnixMilli(deadline).Sub(leader.options.WallClock()))
 		defer cancel()
 	}
 	for len(waiting.Targets) > 0 {
@@ -77,7 +77,7 @@ func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGro
 		if len(rest.Machines) > 0 && time.Since(renewedAt) >= standbyRenewalInterval {
 			renewedAt = time.Now()
 			_, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-			wg.Go(func() { leader.options.Waiters.Renew(ctx, wrapperPath, rest.Machines) })
+			wg.Go(func() { leader.options.Standbys.Renew(ctx, wrapperPath, rest.Machines) })
 		}
 	}
 	p.standbyTickets.Add(1)

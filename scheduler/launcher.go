@@ -17,8 +17,8 @@ import (
 // Launcher finds the machines that a job runs on, and starts wrappers on them. All methods return when their context is
 // done. A launcher that needs only some of them can embed [BasicLauncher].
 type Launcher interface {
-	Prestarter
-	DirectLauncher
+	StandbyLauncher
+	WrapperlessLauncher
 	DisputeSettler
 
 	// Resolve returns the machines that the job's target expression matches, which may be none. If subset is not empty,
@@ -27,8 +27,8 @@ type Launcher interface {
 	// If needUp is true, Resolve must also find out which machines are up, and set [model.ResolvedMachine.Up].
 	Resolve(ctx context.Context, job model.Job, subset []string, needUp bool) ([]model.ResolvedMachine, error)
 
-	// Members returns the machines that the job had last, if the result of Resolve depends on them.
-	Members(job *model.Job) targeting.Members
+	// LastRunMembers returns the machines that the job had last, if the result of Resolve depends on them.
+	LastRunMembers(job *model.Job) targeting.Members
 
 	// ExpandedTargets returns a text that changes with the definitions that the job's targets refer to, such as
 	// nodegroups, as of the last match.
@@ -41,29 +41,30 @@ type Launcher interface {
 	// if some machines failed permanently, and a [targeting.UnknownMachinesError] if it doesn't know some of them.
 	Publish(ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration) error
 
-	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, the
-	// scheduler calls Publish again for machines that stay silent. Those machines may have been briefly down, or
+	// IsPublishReliable reports whether a successful Publish guarantees that every wrapper was started. If it does not,
+	// the scheduler calls Publish again for machines that stay silent. Those machines may have been briefly down, or
 	// unreachable over the first connection.
-	Certain() bool
+	IsPublishReliable() bool
 
-	// Gathers reports whether the launcher currently combines simultaneous launches into one request. If it does, the
-	// scheduler doesn't limit the number of launches in flight to a machine.
-	Gathers() bool
+	// CombinesLaunches reports whether the launcher currently combines simultaneous launches into one request. If it
+	// does, the scheduler doesn't limit the number of launches in flight to a machine.
+	CombinesLaunches() bool
 
-	// Refused reports which of the given machines are up, but failed to start a wrapper for this launch. It returns one
-	// result per failed machine, with the reason in the Text field.
-	Refused(ctx context.Context, launch model.LaunchID, machines []string) []model.WrapperlessResult
+	// LaunchFailures reports which of the given machines are up, but failed to start a wrapper for this launch. It
+	// returns one result per failed machine, with the reason in the Text field.
+	LaunchFailures(ctx context.Context, launch model.LaunchID, machines []string) []model.WrapperlessResult
 
-	// Ping calls answered for each machine as it responds, from any goroutine. It returns when all have responded or
-	// ctx's deadline passes, and makes no call afterwards. An error means that it could not tell which machines are up.
-	Ping(ctx context.Context, machines []string, answered func(machine string)) error
+	// PingMachines calls answered for each machine as it responds, from any goroutine. It returns when all have
+	// responded or ctx's deadline passes, and makes no call afterwards. An error means that it could not tell which
+	// machines are up.
+	PingMachines(ctx context.Context, machines []string, answered func(machine string)) error
 }
 
-// PingAndWait calls [Launcher.Ping], and returns the machines that responded, in the given order.
+// PingAndWait calls [Launcher.PingMachines], and returns the machines that responded, in the given order.
 func PingAndWait(ctx context.Context, launcher Launcher, machines []string) ([]string, error) {
 	var mu sync.Mutex // guards isUp
 	isUp := make(map[string]bool, len(machines))
-	err := launcher.Ping(ctx, machines, func(machine string) {
+	err := launcher.PingMachines(ctx, machines, func(machine string) {
 		mu.Lock()
 		defer mu.Unlock()
 		isUp[machine] = true

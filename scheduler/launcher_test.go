@@ -14,7 +14,7 @@ type scriptedPinger struct {
 	replies []string
 }
 
-func (p scriptedPinger) Ping(_ context.Context, _ []string, answered func(string)) error {
+func (p scriptedPinger) PingMachines(_ context.Context, _ []string, answered func(string)) error {
 	var wg sync.WaitGroup
 	for _, machine := range p.replies {
 		wg.Go(func() { answered(machine) })

@@ -26,10 +26,10 @@ func TestClaimNeverBeforeTick(t *testing.T) {
 				h := newHarness(t)
 				defer h.depose()
 				start := time.Now()
-				h.sched.options.Wall = func() time.Time {
+				h.sched.options.WallClock = func() time.Time {
 					return start.Add(time.Duration(float64(time.Since(start)) * rate))
 				}
-				h.model.wall = h.sched.options.Wall
+				h.model.wall = h.sched.options.WallClock
 				h.noLauncher.Store(true)
 				j := newTestJob("j")
 				j.Schedule.Sec = "*"
@@ -101,13 +101,13 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 		if status := h.sched.Status(); status.Leading {
 			t.Errorf("status after the error = %+v, want not leading", status)
 		}
-		if err := h.sched.Apply(t.Context(), nil); !errors.Is(err, ErrNotLeading) {
+		if err := h.sched.ApplyConfig(t.Context(), nil); !errors.Is(err, ErrNotLeading) {
 			t.Errorf("Apply after the error = %v, want ErrNotLeading", err)
 		}
 
 		// These calls must be harmless while the node is not leading.
 		h.sched.NotifyStateChanged([]uint64{1}, true)
-		h.sched.Contact(model.TargetRef{Run: 1})
+		h.sched.RecordContact(model.TargetRef{Run: 1})
 		h.sched.WrapperConnected(model.WrapperInfo{Launch: 1, Machine: "a"})
 	})
 }
@@ -211,7 +211,7 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		time.Sleep(121 * time.Second)
 
 		// The unfinished run belongs to the second tick.
-		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
+		if status := h.sched.Status(); removed != 1 || status.UnfinishedRuns != 1 {
 			t.Errorf("removed %d runs, status = %+v, want 1 removed and 1 unfinished", removed, status)
 		}
 		if strings.Contains(log.String(), "failed to advance run") {
@@ -229,7 +229,7 @@ func TestMissingDefinitionDoesNotBlockOtherRuns(t *testing.T) {
 		h.model.order, h.model.runs[1] = []uint64{1}, &modelRun{Run: model.Run{Num: 1, ID: "lost_1"}}
 		h.lead()
 		time.Sleep(61 * time.Second)
-		if status := h.sched.Status(); status.Unfinished != 2 || status.Watched != 2 {
+		if status := h.sched.Status(); status.UnfinishedRuns != 2 || status.WatchedTargets != 2 {
 			t.Errorf("status = %+v, want 2 unfinished and 2 watched", status)
 		}
 	})
@@ -248,7 +248,7 @@ func TestApplyReturnsTimeoutAndRejection(t *testing.T) {
 		h.model.mu.Unlock()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := h.sched.Apply(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
+		if err := h.sched.ApplyConfig(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Apply = %v, want DeadlineExceeded", err)
 		}
 
@@ -258,7 +258,7 @@ func TestApplyReturnsTimeoutAndRejection(t *testing.T) {
 		h.model.mu.Lock()
 		h.model.injectErr = func(string) error { return rejectedErr }
 		h.model.mu.Unlock()
-		if err := h.sched.Apply(t.Context(), nil); !errors.Is(err, rejectedErr) {
+		if err := h.sched.ApplyConfig(t.Context(), nil); !errors.Is(err, rejectedErr) {
 			t.Errorf("Apply of a rejected configuration = %v, want the rejection", err)
 		}
 		if status := h.sched.Status(); !status.Leading {
@@ -278,7 +278,7 @@ func TestApplyPlansNewJobImmediately(t *testing.T) {
 		h.model.onChange = func([]uint64, bool) {}
 		h.lead()
 		time.Sleep(1500 * time.Millisecond)
-		err := h.sched.Apply(t.Context(), func() {
+		err := h.sched.ApplyConfig(t.Context(), func() {
 			j := newTestJob("new")
 			j.Schedule.Sec = "*"
 			h.model.putJob(j, h.wall().Unix())
@@ -538,7 +538,7 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		h.launcher.onPublish = func(l *model.Launch) {
 			for i, name := range l.Machines[:2] { // the third wrapper never connects
 				h.model.setTargetState(l.Run, name, model.Granted)
-				h.sched.Contact(model.TargetRef{Run: l.Run, Target: l.Targets[i]})
+				h.sched.RecordContact(model.TargetRef{Run: l.Run, Target: l.Targets[i]})
 				h.model.setTargetState(l.Run, name, model.Started)
 				h.model.setTargetState(l.Run, name, model.OK)
 			}
@@ -552,12 +552,13 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if status := h.sched.Status(); status.Unfinished != 1000 || status.Watched > 3000 || status.Watched < 1000 {
+		if status := h.sched.Status(); status.UnfinishedRuns != 1000 || status.WatchedTargets > 3000 ||
+			status.WatchedTargets < 1000 {
 			t.Errorf("initial status = %+v, want 1000 unfinished and 1000 to 3000 watched", status)
 		}
 
 		time.Sleep(61 * time.Second)
-		if status := h.sched.Status(); status.Unfinished != 0 || status.Watched != 0 {
+		if status := h.sched.Status(); status.UnfinishedRuns != 0 || status.WatchedTargets != 0 {
 			t.Errorf("final status = %+v, want nothing unfinished or watched", status)
 		}
 

@@ -86,11 +86,11 @@ func (r *runController) allHaveStandbyWrapper(
 	if wrapperPath == "" { // the job can't use standby wrappers
 		return false
 	}
-	if selectsByGrainsOrPillar := prestarter.Judged(job); selectsByGrainsOrPillar {
+	if selectsByGrainsOrPillar := prestarter.NeedsMatchConfirmation(job); selectsByGrainsOrPillar {
 		return false // each machine must confirm the match itself
 	}
 	lacksStandby := func(m model.ResolvedMachine) bool {
-		isConnected := r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
+		isConnected := r.leader.options.Standbys.HasStandby(m.Machine, wrapperPath)
 		return !isConnected
 	}
 	return !slices.ContainsFunc(matched, lacksStandby)
@@ -121,7 +121,7 @@ func (r *runController) fallbackMachinesFromLastRun(
 	view.TargetsOf(last.Num, firstIndex, func(t model.Target) bool {
 		if targeting.IsMember(&t) {
 			matched = append(matched, model.ResolvedMachine{Machine: t.Machine, Up: true})
-			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
+			anyStandby = anyStandby || r.leader.options.Standbys.HasStandby(t.Machine, wrapperPath)
 		}
 		return true
 	})
@@ -139,7 +139,7 @@ func recentRunWithSameJobSpec(view View, run *model.Run) *model.Run {
 	status, ok := view.Job(run.Job)
 	// status.LastEnd is only the second choice. While the job is failing, it is the newest failed run, which may be old
 	// or cover only some machines.
-	last := cmp.Or(recentRunOnAllMachines(view, run), status.LastEnd)
+	last := cmp.Or(recentRunOnAllMachines(view, run), status.StatusRun)
 	if !ok || last == nil {
 		return nil
 	}
@@ -183,7 +183,7 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 
 	// A launcher that guarantees delivery works on this host, so its queries use this node's CPU. The localResolves
 	// semaphore limits them to maxLocalResolves at a time.
-	if guaranteesDelivery := launcher.Certain(); guaranteesDelivery {
+	if guaranteesDelivery := launcher.IsPublishReliable(); guaranteesDelivery {
 		select {
 		case l.localResolves <- struct{}{}:
 			defer func() { <-l.localResolves }()

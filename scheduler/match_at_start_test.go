@@ -25,7 +25,7 @@ func (r *roleLauncher) Resolve(
 	return r.fakeLauncher.Resolve(ctx, job, subset, needUp)
 }
 
-func (*roleLauncher) TargetsMinionData(*model.Job) bool { return true }
+func (*roleLauncher) MatchesByMinionData(*model.Job) bool { return true }
 
 // Salt is fast while the jobs are prepared, and slow when they are due.
 func TestMatchAtStartDelaysNoJobByHalfASecond(t *testing.T) {
@@ -33,7 +33,7 @@ func TestMatchAtStartDelaysNoJobByHalfASecond(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t)
 			defer h.depose()
-			h.sched.options.Waiters = &fakeStandbys{harness: h}
+			h.sched.options.Standbys = &fakeStandbys{harness: h}
 			launcher := &roleLauncher{fakeLauncher: h.launcher}
 			h.sched.options.Launcher = func(*model.Settings) Launcher { return launcher }
 			h.launcher.uncertain = true

@@ -80,7 +80,7 @@ func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cached
 func (p *targetPrefetcher) keyOf(settings *model.Settings, job *model.Job) prefetchKey {
 	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
 	if launcher := p.leader.launcherFor(settings); launcher != nil {
-		key.members = launcher.Members(job).Key()
+		key.members = launcher.LastRunMembers(job).Key()
 	}
 	return key
 }
@@ -110,7 +110,7 @@ func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, task *targetPrefetchTask, job *model.Job,
 ) (matched []model.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
-	untilDue := max(0, task.due.Sub(p.leader.options.Wall()))
+	untilDue := max(0, task.due.Sub(p.leader.options.WallClock()))
 
 	// Answer from the cache if it is fresh enough.
 	p.mu.Lock()

@@ -75,12 +75,12 @@ func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets str
 // confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers may connect, for at most
 // standbyConnectTime. The calls overlap, so that a silent machine delays no other.
 func (p *targetPrefetcher) confirmAsStandbysConnect(
-	ctx context.Context, prestarter Prestarter, job *model.Job, matched []model.ResolvedMachine,
+	ctx context.Context, prestarter StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for range standbyConnectTime/questionInterval + 1 {
-		hasRecentStart := p.recordRecentStarts(job, prestarter.Place(job), matched)
+		hasRecentStart := p.recordRecentStarts(job, prestarter.StandbyKey(job), matched)
 		wg.Go(func() { p.confirmMatchOnMinions(ctx, prestarter, job, matched) })
 		if !hasRecentStart || !sleep.For(ctx, questionInterval) {
 			return
@@ -109,7 +109,7 @@ func (p *targetPrefetcher) recordRecentStarts(
 // confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer. Every
 // grainsConfirmationInterval, it asks all machines that have a standby wrapper.
 func (p *targetPrefetcher) confirmMatchOnMinions(
-	ctx context.Context, prestarter Prestarter, job *model.Job, matched []model.ResolvedMachine,
+	ctx context.Context, prestarter StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	machines := namesOfMatched(matched)
 	p.mu.Lock()
@@ -119,9 +119,9 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
 	}
 	p.mu.Unlock() // Waiters calls recordNewStandby
-	wrapperPath := prestarter.Place(job)
+	wrapperPath := prestarter.StandbyKey(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
-		return !p.leader.options.Waiters.Waits(machine, wrapperPath)
+		return !p.leader.options.Standbys.HasStandby(machine, wrapperPath)
 	})
 
 	p.mu.Lock()
@@ -154,7 +154,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 // askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. Those that
 // don't confirm lose their older confirmations, unless the call fails. It releases p.mu meanwhile.
 func (p *targetPrefetcher) askMachinesLocked(
-	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *model.Job, machines []string,
+	ctx context.Context, prestarter StandbyLauncher, entry *targetMatchCacheEntry, job *model.Job, machines []string,
 ) error {
 	question := matchQuestion{p.connections, time.Now(), p.expandedTargets(job)}
 	for _, machine := range machines {
@@ -175,7 +175,7 @@ func (p *targetPrefetcher) askMachinesLocked(
 
 	p.mu.Unlock()
 	askCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-	err := prestarter.Judge(askCtx, job, machines, onConfirmed)
+	err := prestarter.ConfirmMatch(askCtx, job, machines, onConfirmed)
 	cancel()
 	p.mu.Lock()
 	if err != nil {
@@ -196,13 +196,14 @@ func (p *targetPrefetcher) askMachinesLocked(
 func (p *launchPublisher) requestConfirmations(part *model.Launch) {
 	leader := p.controller.leader
 	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-	if part == nil || prestarter == nil || !prestarter.Judged(p.job) || !(p.isTakenOver || p.takesTurns()) {
+	if part == nil || prestarter == nil || !prestarter.NeedsMatchConfirmation(p.job) ||
+		!(p.isTakenOver || p.takesTurns()) {
 		return
 	}
 	prefetcher := leader.prefetcher
 	confirmed, _ := prefetcher.machinesWithConfirmedMatch(p.job, part.Machines, false)
 	machines := slices.DeleteFunc(slices.Clone(part.Machines), func(machine string) bool {
-		return confirmed[machine] || !leader.options.Waiters.Waits(machine, wrapperPath)
+		return confirmed[machine] || !leader.options.Standbys.HasStandby(machine, wrapperPath)
 	})
 
 	prefetcher.mu.Lock()
@@ -253,7 +254,7 @@ func (p *targetPrefetcher) targetsBeingConfirmed(job *model.Job, part *model.Lau
 	}
 	waits := make([]bool, len(part.Machines))
 	for i, machine := range part.Machines {
-		waits[i] = p.leader.options.Waiters.Waits(machine, wrapperPath)
+		waits[i] = p.leader.options.Standbys.HasStandby(machine, wrapperPath)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

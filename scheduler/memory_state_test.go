@@ -39,7 +39,7 @@ func (s memoryState) Claim(_ context.Context, claims []model.Claim) (results []m
 func (m *stateModel) claim(c *model.Claim) model.ClaimResult {
 	tickText := time.Unix(c.Tick, 0).UTC().Format("15:04:05")
 	j := m.jobs[c.Job]
-	last := max(c.Tick, c.Last)
+	last := max(c.Tick, c.LastTick)
 	switch {
 	case j == nil || j.digest != c.Digest:
 		m.logfLocked("claim %s %s: stale", c.Job, tickText)
@@ -52,7 +52,7 @@ func (m *stateModel) claim(c *model.Claim) model.ClaimResult {
 		return model.ClaimResult{Outcome: model.ClaimSkipped}
 	case c.Tick <= j.mark:
 		m.logfLocked("claim %s %s: decided", c.Job, tickText)
-		return model.ClaimResult{Outcome: model.ClaimDecided}
+		return model.ClaimResult{Outcome: model.ClaimAlreadyDecided}
 	case time.Unix(last, 0).After(m.wall()):
 		m.logfLocked("claim %s %s: early", c.Job, tickText)
 		return model.ClaimResult{Outcome: model.ClaimEarly}
@@ -209,7 +209,7 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *model.
 			t.State, t.Launch = model.Launched, launch.ID
 			if granted {
 				t.State = model.Granted
-				t.Won = true
+				t.HasGrantHolder = true
 				t.Nonce = model.WrapperlessNonce(launch.ID)
 				t.NextSeq = 1
 			}
@@ -240,7 +240,7 @@ func (s memoryState) Report(_ context.Context, reports []model.Report) error {
 			run := s.model.runs[report.Ref.Run]
 			t := &run.targets[report.Ref.Target]
 			for _, update := range report.Updates {
-				if t.Won && t.Nonce == report.Nonce && (update.Seq == 0 || update.Seq == t.NextSeq) {
+				if t.HasGrantHolder && t.Nonce == report.Nonce && (update.Seq == 0 || update.Seq == t.NextSeq) {
 					s.model.applyUpdate(run, t, &update)
 				}
 			}
@@ -266,10 +266,10 @@ func (m *stateModel) applyUpdate(run *modelRun, t *model.Target, update *model.U
 		}
 		return
 	case model.UpdateOutput:
-		t.Stored += uint64(len(update.Data))
+		t.StoredBytes += uint64(len(update.Data))
 		return
 	case model.UpdateSkip:
-		t.LeftOut += update.Skipped
+		t.LeftOutBytes += update.SkippedBytes
 		return
 	case model.UpdateDeclined:
 		t.State = model.NotStarted
@@ -288,10 +288,10 @@ func (m *stateModel) applyUpdate(run *modelRun, t *model.Target, update *model.U
 	}
 	t.Code = update.Code
 	t.Text = update.Text
-	t.Presumed = false
-	t.Won = false
+	t.Assumed = false
+	t.HasGrantHolder = false
 	m.logfLocked("result %d %s %s %d, %d bytes, %d left out: %s",
-		run.Num, t.Machine, t.State, update.Code, t.Stored, t.LeftOut, update.Text)
+		run.Num, t.Machine, t.State, update.Code, t.StoredBytes, t.LeftOutBytes, update.Text)
 }
 
 func (s memoryState) EndTargets(_ context.Context, num uint64, ends []model.TargetEnd) error {
@@ -299,8 +299,8 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []model.Targ
 		run := s.model.runs[num]
 		for _, end := range ends {
 			t := &run.targets[end.Target]
-			if t.State == end.From && end.From == end.State && t.Back {
-				t.Back = false
+			if t.State == end.From && end.From == end.State && t.Reconnected {
+				t.Reconnected = false
 				s.model.logfLocked("back no more %d %s: %s", num, t.Machine, end.Text)
 				continue
 			}
@@ -312,7 +312,7 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []model.Targ
 			t.State = end.State
 			t.Code = end.State.Code()
 			t.Text = end.Text
-			t.Presumed = !rebooted && end.From > model.Launched
+			t.Assumed = !rebooted && end.From > model.Launched
 			s.model.logfLocked("end %d %s %d: %s", num, t.Machine, t.Code, end.Text)
 		}
 		run.recount()
@@ -366,7 +366,7 @@ func (s memoryState) CatchUp(_ context.Context, job string, machines []string) e
 	})
 }
 
-func (s memoryState) PullMarks(_ context.Context, tick int64) error {
+func (s memoryState) RewindSchedules(_ context.Context, tick int64) error {
 	return s.model.apply(s.term, "pull", func() ([]uint64, bool) {
 		for _, j := range s.model.jobs {
 			j.mark = min(j.mark, tick)
@@ -378,11 +378,11 @@ func (s memoryState) PullMarks(_ context.Context, tick int64) error {
 
 // recount recomputes the run's counts, and finishes the run if all targets have an outcome.
 func (r *modelRun) recount() {
-	r.Counts, r.Backs = model.Counts{}, 0
+	r.Counts, r.ReconnectedTargets = model.Counts{}, 0
 	for i := range r.targets {
 		r.Counts[r.targets[i].State]++
-		if r.targets[i].Back {
-			r.Backs++
+		if r.targets[i].Reconnected {
+			r.ReconnectedTargets++
 		}
 	}
 	if r.State != model.RunRunning || r.Counts.Unfinished() > 0 {
@@ -426,7 +426,7 @@ func (m *stateModel) reconnect(num uint64, name string) (refs []model.TargetRef)
 		run := m.runs[num]
 		for i := range run.targets {
 			if t := &run.targets[i]; t.Machine == name && t.State == model.Lost {
-				t.Back = true
+				t.Reconnected = true
 				refs = append(refs, t.Ref)
 			}
 		}
@@ -441,10 +441,10 @@ func (m *stateModel) confirmResult(num uint64, name string) {
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
-			if t := &run.targets[i]; t.Machine == name && t.Back {
-				t.Back = false
+			if t := &run.targets[i]; t.Machine == name && t.Reconnected {
+				t.Reconnected = false
 				t.State = model.OK
-				t.Presumed = false
+				t.Assumed = false
 			}
 		}
 		run.recount()
@@ -463,7 +463,7 @@ func (m *stateModel) kill(num uint64, machines ...string) {
 			if state := run.targets[i].State; state == model.Waiting || state == model.Launched {
 				run.targets[i].State = model.Killed
 			}
-			run.targets[i].Killing = run.targets[i].Won
+			run.targets[i].Killing = run.targets[i].HasGrantHolder
 		}
 		run.recount()
 		if run.State == model.RunClaimed || run.State == model.RunFailed {

@@ -19,7 +19,7 @@ func (v modelView) Settings() *model.Settings {
 }
 
 func (j *modelJob) status() model.JobStatus {
-	return model.JobStatus{Job: j.job, Digest: j.digest, Mark: j.mark}
+	return model.JobStatus{Job: j.job, Digest: j.digest, DecidedThrough: j.mark}
 }
 
 func (v modelView) Job(name string) (model.JobStatus, bool) {
@@ -35,9 +35,9 @@ func (v modelView) Job(name string) (model.JobStatus, bool) {
 		if r.Job == name && status.LastRun == nil {
 			status.LastRun = new(r.Run)
 		}
-		if r.Job == name && r.State.Final() && (status.LastEnd == nil || num == j.failedRun) {
+		if r.Job == name && r.State.Final() && (status.StatusRun == nil || num == j.failedRun) {
 			copied := r.Run
-			status.LastEnd = &copied
+			status.StatusRun = &copied
 		}
 	}
 	return status, true
@@ -71,13 +71,13 @@ func (v modelView) Definition(d model.Digest) (*model.Job, bool) {
 	return j, ok
 }
 
-func (v modelView) Doubtful(after int64, yield func(*model.Run) bool) {
+func (v modelView) RunsWithAssumedResults(after int64, yield func(*model.Run) bool) {
 	v.model.mu.Lock()
 	var all []*model.Run
 	for _, num := range slices.Backward(v.model.order) {
 		r := v.model.runs[num]
 		if r.State.Final() && r.EndedMillis > after &&
-			slices.ContainsFunc(r.targets, func(t model.Target) bool { return t.Presumed }) {
+			slices.ContainsFunc(r.targets, func(t model.Target) bool { return t.Assumed }) {
 			copied := r.Run
 			all = append(all, &copied)
 		}
@@ -116,7 +116,7 @@ func (v modelView) RunsOfJob(name string, beforeNum uint64, yield func(*model.Ru
 	}
 }
 
-func (v modelView) Unfinished(yield func(*model.Run) bool) {
+func (v modelView) UnfinishedRuns(yield func(*model.Run) bool) {
 	v.model.mu.Lock()
 	var all []*model.Run
 	for _, num := range v.model.order {
@@ -133,7 +133,7 @@ func (v modelView) Unfinished(yield func(*model.Run) bool) {
 	}
 }
 
-func (v modelView) Retries(millis int64, limit int) (due []uint64, next int64) {
+func (v modelView) DueRetries(millis int64, limit int) (due []uint64, next int64) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	return dueKeys(v.model.retries, millis, limit)
@@ -167,13 +167,13 @@ func dueKeys[K cmp.Ordered](times map[K]int64, millis int64, limit int) (due []K
 }
 
 // The model has no resource limits or queued runs, so the following methods return constants.
-func (modelView) Held(uint64) *model.Run { return nil }
-func (modelView) UsesOf(uint64) []string { return nil }
-func (modelView) FindsPlace(uint64) bool { return true }
+func (modelView) BlockingRun(uint64) *model.Run  { return nil }
+func (modelView) ResourcesOfRun(uint64) []string { return nil }
+func (modelView) HasFreeSlot(uint64) bool        { return true }
 
 func (modelView) NextLaunchEndsTargets(uint64, int64) bool { return false }
 
-func (v modelView) StartBy(num uint64) (int64, string) {
+func (v modelView) StartDeadline(num uint64) (int64, string) {
 	run, ok := v.Run(num)
 	if !ok {
 		return 0, ""
@@ -184,11 +184,11 @@ func (v modelView) StartBy(num uint64) (int64, string) {
 	return 0, ""
 }
 
-func (v modelView) Backs(yield func(*model.Run) bool) {
+func (v modelView) ReconnectedRuns(yield func(*model.Run) bool) {
 	v.model.mu.Lock()
 	var all []*model.Run
 	for _, num := range v.model.order {
-		if r := v.model.runs[num]; r.Backs > 0 {
+		if r := v.model.runs[num]; r.ReconnectedTargets > 0 {
 			copied := r.Run
 			all = append(all, &copied)
 		}
@@ -225,14 +225,14 @@ func (v modelView) TargetsOf(run uint64, from uint32, yield func(model.Target) b
 	}
 }
 
-func (v modelView) Keeps(job *model.Job, _ int64) bool {
+func (v modelView) JobInMaintenance(job *model.Job, _ int64) bool {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	j := v.model.jobs[job.Name]
 	return j == nil || j.paused
 }
 
-func (v modelView) KeptFrom(machine string, _ int64) string {
+func (v modelView) MachineMaintenance(machine string, _ int64) string {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	if v.model.maintenance[machine] {

@@ -36,7 +36,7 @@ func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration,
 		idleSince: map[string]time.Time{},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	f.sched.options.Waiters = busyStandbys{f, ctx.Done()}
+	f.sched.options.Standbys = busyStandbys{f, ctx.Done()}
 	f.launcher.uncertain = true
 	f.launcher.onPublish = func(launch *model.Launch) {
 		f.newWrappers.Add(int64(len(launch.Machines)))
@@ -71,7 +71,7 @@ type busyStandbys struct {
 	stopped <-chan struct{}
 }
 
-func (s busyStandbys) Waits(machine, _ string) bool {
+func (s busyStandbys) HasStandby(machine, _ string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hasStandbys && !s.hasExitedLocked(machine)
@@ -83,7 +83,7 @@ func (s busyStandbys) Renew(_ context.Context, _ string, machines []string) {
 	s.restartIdleTimeouts(machines)
 }
 
-func (s busyStandbys) Hand(_ context.Context, _ string, launch *model.Launch, _ model.LaunchedRun) []uint32 {
+func (s busyStandbys) Deliver(_ context.Context, _ string, launch *model.Launch, _ model.LaunchedRun) []uint32 {
 	s.restartIdleTimeouts(launch.Machines)
 	s.count(len(launch.Targets), 0)
 	s.startWrappers(s.stopped, launch)
@@ -138,8 +138,8 @@ func (f *busyFleet) awaitTurn(ref model.TargetRef) (done func()) {
 	for delay := time.Duration(0); done == nil; {
 		time.Sleep(delay)
 		f.count(0, 1)
-		f.sched.Contact(ref)
-		done, delay = f.sched.Admit(context.Background(), &model.GrantRequest{Ref: ref})
+		f.sched.RecordContact(ref)
+		done, delay = f.sched.AdmitGrantRequest(context.Background(), &model.GrantRequest{Ref: ref})
 	}
 	if !f.hasStandbys {
 		f.count(1, 0)
@@ -247,7 +247,7 @@ func TestLargeLaunchFailsInTimeWithoutSalt(t *testing.T) {
 		h.lead()
 		time.Sleep(150 * time.Second)
 
-		for run := range (modelView{h.model}).Unfinished {
+		for run := range (modelView{h.model}).UnfinishedRuns {
 			t.Errorf("run %d has not ended: %v", run.Num, run.Counts)
 		}
 	})
@@ -273,7 +273,7 @@ func TestUnconfirmedMachinesGetTheirLaunchesFromSalt(t *testing.T) {
 			h.sched.StandbyStarted("m0")
 		}
 
-		for run := range (modelView{h.model}).Unfinished {
+		for run := range (modelView{h.model}).UnfinishedRuns {
 			t.Errorf("run %d has not ended: %v", run.Num, run.Counts)
 		}
 	})
@@ -303,7 +303,7 @@ func TestNextRunBeginsWithMachinesThatMissedTheirTurn(t *testing.T) {
 		if len(started) < 200 || len(started) > 500 || len(sets.Of(started)) != len(started) {
 			t.Errorf("two short runs started %d commands on %d machines", len(started), len(sets.Of(started)))
 		}
-		for run := range (modelView{f.model}).Unfinished {
+		for run := range (modelView{f.model}).UnfinishedRuns {
 			t.Errorf("run %d has not ended", run.Num)
 		}
 	})

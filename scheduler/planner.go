@@ -132,13 +132,13 @@ func (p *tickPlanner) applyClaimResults(
 // syncJobsFromView updates the planner's jobs to match the active jobs in the given view. It reloads only the jobs that
 // have changed.
 //
-// It returns the highest JobStatus.Mark of all jobs. Mark is the Unix time up to which a job's schedule has been
-// handled.
+// It returns the highest JobStatus.DecidedThrough of all jobs. Mark is the Unix time up to which a job's schedule has
+// been handled.
 func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (highestMark int64) {
 	p.generation++
 	const fromFirstJob = ""
 	view.Jobs(fromFirstJob, func(status model.JobStatus) bool {
-		highestMark = max(highestMark, status.Mark)
+		highestMark = max(highestMark, status.DecidedThrough)
 		p.loadJobIfChanged(status, onBadSchedule)
 		return true
 	})
@@ -166,7 +166,7 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 // the time up to which the job's schedule has been processed.
 func (p *tickPlanner) loadJobIfChanged(status model.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
-	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
+	unchanged := j != nil && j.digest == status.Digest && j.mark == status.DecidedThrough
 	if unchanged {
 		j.generation = p.generation
 		return
@@ -191,9 +191,9 @@ func (p *tickPlanner) setJob(status model.JobStatus, onBadSchedule func(job stri
 		}
 	}
 	j.digest = status.Digest
-	j.mark = status.Mark
+	j.mark = status.DecidedThrough
 	j.misfireGrace = status.Job.MisfireGrace
-	j.replaces = status.Job.Queue == model.QueueReplace
+	j.replaces = status.Job.OverlapAction == model.QueueReplace
 	p.queueJobByNextTick(j)
 }
 
@@ -320,7 +320,7 @@ func isOverdue(tick int64, now time.Time) bool { return now.Sub(time.Unix(tick, 
 func (j *jobScheduleState) addSkippedTicksToClaim(claim *model.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {
-		claim.Last = j.nextTick
+		claim.LastTick = j.nextTick
 		claim.Count++
 		hasNext = j.advanceToNextTick()
 	}

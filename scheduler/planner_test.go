@@ -87,7 +87,7 @@ func TestPlanStartsOnlyNewestOverdueTickOfReplacingJob(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			j := newTestJob("j")
-			j.Schedule.Year, j.MisfireGrace, j.Queue = "2026", test.grace, model.QueueReplace
+			j.Schedule.Year, j.MisfireGrace, j.OverlapAction = "2026", test.grace, model.QueueReplace
 			planAfter := func(mark int64) []model.Claim {
 				m := newModel(time.Now)
 				m.putJob(j, mark)
@@ -98,7 +98,7 @@ func TestPlanStartsOnlyNewestOverdueTickOfReplacingJob(t *testing.T) {
 			claims := planAfter(tick - 1)
 			if skip := claims[0]; skip.Skip != 0 { // the planner continues once the skip is recorded
 				got = append(got, fmt.Sprint((skip.Tick-tick)/60, " ", skip.Skip, " ", skip.Count))
-				claims = planAfter(skip.Last)
+				claims = planAfter(skip.LastTick)
 			}
 			for _, claim := range claims {
 				got = append(got, fmt.Sprint((claim.Tick-tick)/60, " ", claim.Cause))
@@ -125,7 +125,7 @@ func TestPlanOrder(t *testing.T) {
 	for claims := p.planDueClaims(now, true); len(claims) > 0; claims = p.planDueClaims(now, true) {
 		for _, c := range claims {
 			got = append(got,
-				fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
+				fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.LastTick, c.Count, c.Cause, skipName(c.Skip)))
 		}
 		acceptClaims(t, p, m, claims)
 	}
@@ -148,7 +148,7 @@ func acceptClaims(t *testing.T, p *tickPlanner, m *stateModel, claims []model.Cl
 		if c.Skip != 0 {
 			results[i] = model.ClaimResult{Outcome: model.ClaimSkipped, Skip: c.Skip}
 		}
-		m.jobs[c.Job].mark = max(c.Tick, c.Last)
+		m.jobs[c.Job].mark = max(c.Tick, c.LastTick)
 	}
 	if p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 		t.Fatal("accepted claims triggered a new plan")
@@ -186,8 +186,8 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 			if c.Tick != marks[c.Job]+1 {
 				t.Fatalf("%s: tick %d follows %d, want consecutive ticks", c.Job, c.Tick, marks[c.Job])
 			}
-			marks[c.Job] = max(c.Tick, c.Last)
-			if c.Count > maxSkippedTicksPerPlan || (c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1) {
+			marks[c.Job] = max(c.Tick, c.LastTick)
+			if c.Count > maxSkippedTicksPerPlan || (c.Skip != 0 && int64(c.Count) != c.LastTick-c.Tick+1) {
 				t.Fatalf("claim = %+v, want Count to match its range and be within maxSkippedTicksPerPlan", c)
 			}
 		}
@@ -278,7 +278,7 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 // After each kind of rejection, the planner continues from the job's status in the replicated state.
 func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	for _, outcome := range []model.ClaimOutcome{
-		model.ClaimDecided, model.ClaimStale, model.ClaimEarly,
+		model.ClaimAlreadyDecided, model.ClaimStale, model.ClaimEarly,
 	} {
 		m := newModel(time.Now)
 		j := newTestJob("j")
@@ -292,7 +292,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 
 		var want int64
 		switch outcome {
-		case model.ClaimDecided: // a maintenance window was canceled in the meantime
+		case model.ClaimAlreadyDecided: // a maintenance window was canceled in the meantime
 			m.jobs["j"].mark, want = 1270, 1320
 		case model.ClaimStale: // the job's definition changed
 			j := newTestJob("j")
@@ -330,19 +330,19 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 	m.putJob(newTestJob("j"), 1199)
 	p := newSyncedPlanner(t, m)
 	claims := p.planDueClaims(timeAfterTick(1400, 0), true)
-	if len(claims) != 1 || claims[0].Last <= claims[0].Tick {
+	if len(claims) != 1 || claims[0].LastTick <= claims[0].Tick {
 		t.Fatalf("claims = %+v, want one that covers several ticks", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
 	p.applyClaimResults(modelView{m}, claims, []model.ClaimResult{{Outcome: model.ClaimRun, Run: 7}},
 		failOnBadSchedule(t))
 	rest := p.planDueClaims(timeAfterTick(1400, 0), true)
-	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||
+	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].LastTick != claims[0].LastTick ||
 		rest[0].Count != claims[0].Count-1 {
 		t.Fatalf("remainder = %+v, want all but the first tick of %+v", rest, claims)
 	}
 	acceptClaims(t, p, m, rest)
-	if next := p.planDueClaims(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
+	if next := p.planDueClaims(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].LastTick {
 		t.Errorf("next claims = %+v, want them to start after the remainder", next)
 	}
 }

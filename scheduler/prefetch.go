@@ -136,7 +136,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 		if !ok {
 			continue // the job is gone
 		}
-		if pausedOrInMaintenance := view.Keeps(job, dueAt.UnixMilli()); pausedOrInMaintenance {
+		if pausedOrInMaintenance := view.JobInMaintenance(job, dueAt.UnixMilli()); pausedOrInMaintenance {
 			continue
 		}
 		_, wrapperPath := p.leader.standbyLauncherFor(settings, job)
@@ -147,7 +147,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 		// local (Certain) and answers instantly, or if the run must ask which machines are up anyway.
 		usesStandbys := wrapperPath != ""
 		runAsksWhichAreUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
-		if !usesStandbys && (launcher.Certain() || runAsksWhichAreUp) {
+		if !usesStandbys && (launcher.IsPublishReliable() || runAsksWhichAreUp) {
 			continue
 		}
 
@@ -206,7 +206,7 @@ func (p *targetPrefetcher) runTask(
 			wg.Go(func() { p.startStandbys(ctx, prestarter, job, machines, connectSpread(machines)) })
 		}
 		switch {
-		case !prestarter.Judged(job):
+		case !prestarter.NeedsMatchConfirmation(job):
 		case startsStandbys:
 			wg.Go(func() { p.confirmAsStandbysConnect(ctx, prestarter, job, matched) })
 		default:

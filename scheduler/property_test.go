@@ -132,7 +132,7 @@ func (s *plannerSim) claim(t *rapid.T, claims []model.Claim) []model.ClaimResult
 func (s *plannerSim) checkAges(t *rapid.T, claims []model.Claim) {
 	for _, c := range claims {
 		oracle := s.jobs[c.Job]
-		for _, tick := range []int64{c.Tick, max(c.Tick, c.Last)} {
+		for _, tick := range []int64{c.Tick, max(c.Tick, c.LastTick)} {
 			age := s.now.Sub(time.Unix(tick, 0))
 			missed := age > 2*time.Second && age >= oracle.grace
 			if age < 0 || missed != (c.Skip == model.SkipMissed) ||

@@ -171,11 +171,11 @@ func needsThrottling(launcher Launcher) bool {
 	if launcher == nil {
 		return false
 	}
-	if launcher.Gathers() {
+	if launcher.CombinesLaunches() {
 		return false // the launcher combines simultaneous launches
 	}
 	// A launcher that guarantees delivery starts the wrappers itself, within milliseconds.
-	guaranteed := launcher.Certain()
+	guaranteed := launcher.IsPublishReliable()
 	return !guaranteed
 }
 
@@ -190,7 +190,7 @@ func (p *launchPublisher) publishOnce(
 	case launcher == nil:
 		return false, errNoLauncher
 	case len(launch.Machines) == 0:
-		return launcher.Certain(), nil
+		return launcher.IsPublishReliable(), nil
 	}
 
 	timeout := publishTimeout(settings)
@@ -200,8 +200,8 @@ func (p *launchPublisher) publishOnce(
 
 	// Some failures are permanent for certain machines. Record those, and return only errors that are worth a retry.
 	if unstarted, ok := errors.AsType[*model.UnstartedError](err); ok {
-		leader.silence.recordLaunchFailures(launch.ID, model.NotStarted, unstarted.Why, leader.clock.now())
-		err = unstarted.Rest // the temporary error of the other machines, or nil
+		leader.silence.recordLaunchFailures(launch.ID, model.NotStarted, unstarted.Reasons, leader.clock.now())
+		err = unstarted.TemporaryErr // the temporary error of the other machines, or nil
 	}
 	if unknown, ok := errors.AsType[targeting.UnknownMachinesError](err); ok {
 		leader.silence.recordLaunchFailures(launch.ID, model.Unreachable, unknown.Unreachable, leader.clock.now())
@@ -211,7 +211,7 @@ func (p *launchPublisher) publishOnce(
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {
 		err = fmt.Errorf("no answer within %s", timeout.Round(time.Millisecond))
 	}
-	return launcher.Certain(), err
+	return launcher.IsPublishReliable(), err
 }
 
 // publishTimeout returns the timeout for one attempt to send a launch. It is a third of the time allowed for starting,

@@ -19,7 +19,7 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (model.Schedule, bool),
 ) error {
 	state := s.options.State(term)
-	now := s.options.Wall()
+	now := s.options.WallClock()
 	isChanged := func(job *model.Job) bool {
 		schedule, exists := newSchedule(job.Name)
 		return !exists || schedule != job.Schedule
@@ -39,7 +39,7 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 // SkipBeforeRecovery records the overdue starts of all jobs, which a recovery is about to drop.
 func (s *Scheduler) SkipBeforeRecovery(ctx context.Context, term uint64) error {
 	all := func(*model.Job) bool { return true }
-	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.Wall(), model.SkipRecovered, all)
+	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.WallClock(), model.SkipRecovered, all)
 }
 
 // skipOverdueTicks records each overdue scheduled time of the selected jobs as skipped.
@@ -85,7 +85,7 @@ func (s *Scheduler) skipOverdueTicks(
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while there was no leader"
 	view := state.View()
-	view.Unfinished(func(run *model.Run) bool {
+	view.UnfinishedRuns(func(run *model.Run) bool {
 		// A run of "spctl exec" has no job in the configuration, but was not deleted.
 		if exists(run.Job) || run.Cause == model.CauseExec {
 			return true

@@ -115,7 +115,7 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 
 	// A claimed run has no targets yet. It gets them unless it is queued behind an earlier run.
 	if run.State == model.RunClaimed {
-		isQueued := view.Held(r.num) != nil
+		isQueued := view.BlockingRun(r.num) != nil
 		if !isQueued {
 			return r.resolveTargets(ctx, run, job)
 		}
@@ -154,8 +154,8 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 }
 
 func (l *leaderTermState) isTooLateToStart(view View, run uint64) (isLate bool, reason string) {
-	deadline, reason := view.StartBy(run)
-	return deadline != 0 && l.options.Wall().UnixMilli() >= deadline, reason
+	deadline, reason := view.StartDeadline(run)
+	return deadline != 0 && l.options.WallClock().UnixMilli() >= deadline, reason
 }
 
 // advanceBatches moves a run through its batches of machines. It makes sure that the current batch gets started, and
@@ -165,9 +165,9 @@ func (r *runController) advanceBatches(
 ) (controllerStepResult, error) {
 	// A job can use limited resources. Each of its machines then needs a free slot in order to start. isWaitOver
 	// is false unless a machine is waiting for a slot, and can get one now or no longer needs one.
-	usesResources := func() bool { return len(view.UsesOf(r.num)) > 0 }
+	usesResources := func() bool { return len(view.ResourcesOfRun(r.num)) > 0 }
 	isWaitOver := func() bool {
-		return view.FindsPlace(r.num) || view.NextLaunchEndsTargets(r.num, r.leader.options.Wall().UnixMilli())
+		return view.HasFreeSlot(r.num) || view.NextLaunchEndsTargets(r.num, r.leader.options.WallClock().UnixMilli())
 	}
 
 	counts := &run.Counts
@@ -179,7 +179,7 @@ func (r *runController) advanceBatches(
 	case run.Splay != nil:
 		// The run staggers its starts. Each machine is launched when its own delay has passed.
 		r.publisher.stop()
-		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
+		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.WallClock().UnixMilli()
 		if splayDue || isWaitOver() {
 			return r.launchNextBatch(ctx, run, job)
 		}
@@ -253,7 +253,7 @@ func (r *runController) cleanUp() {
 // passes. It returns nil if there is no deadline, or if nothing is waiting to start.
 func (r *runController) timerForStartDeadline() <-chan time.Time {
 	view := r.leader.state.View()
-	deadline, _ := view.StartBy(r.num)
+	deadline, _ := view.StartDeadline(r.num)
 	run, ok := view.Run(r.num)
 	if deadline == 0 || !ok {
 		return nil
@@ -262,7 +262,7 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	if !waitingToStart {
 		return nil
 	}
-	remaining := time.UnixMilli(deadline).Sub(r.leader.options.Wall())
+	remaining := time.UnixMilli(deadline).Sub(r.leader.options.WallClock())
 	return time.After(max(remaining, minDeadlineTimerDelay))
 }
 
@@ -279,7 +279,7 @@ func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	if run.Counts[model.Launched] > 0 {
 		return nil // an earlier machine is still waiting for permission to start
 	}
-	remaining := time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall())
+	remaining := time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.WallClock())
 	return time.After(max(remaining, minSplayTimerDelay))
 }
 

@@ -29,8 +29,8 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	}
 
 	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back (Backs).
-	p.leader.state.View().Unfinished(start)
-	p.leader.state.View().Backs(start)
+	p.leader.state.View().UnfinishedRuns(start)
+	p.leader.state.View().ReconnectedRuns(start)
 
 	// From then on, look only at the runs that change.
 	p.pending.consume(ctx, func(runs []uint64) {
@@ -48,7 +48,7 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 
 // needsRunController reports whether the leader must keep watching the given run. That is true of every unfinished run.
 // It is also true of a finished run in which a lost machine has reconnected, because the machine may go silent again.
-func needsRunController(run *model.Run) bool { return !run.State.Final() || run.Backs > 0 }
+func needsRunController(run *model.Run) bool { return !run.State.Final() || run.ReconnectedTargets > 0 }
 
 // startOrWakeController starts the goroutine that manages the given run. If that goroutine already exists, it is woken
 // instead.

@@ -129,7 +129,7 @@ func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *mod
 
 	for _, launched := range run.Batches {
 		if launched.Launch == batch.launch {
-			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
+			elapsed := r.leader.options.WallClock().Sub(time.UnixMilli(launched.Millis))
 			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
 			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
 		}

@@ -61,7 +61,7 @@ func (r *runController) resolveTargets(
 	case needUp || r.lastMachinesMayMissTurn(job):
 		// Shuffle, so that the same machines don't come last every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
-		machines = trimCandidateMachines(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
+		machines = trimCandidateMachines(r.leader.state.View(), run, job, machines, r.leader.options.WallClock())
 	}
 	return stepAgain, r.commitTargets(ctx, run, job, machines, left)
 }
@@ -109,7 +109,7 @@ func (r *runController) commitTargets(
 	} else {
 		err = r.leader.state.SetTargets(ctx, r.num, machines)
 	}
-	if err == nil && job.Queue == model.QueueReplace {
+	if err == nil && job.OverlapAction == model.QueueReplace {
 		// With "overlap: replace", the list may only have been used to kill an earlier run's commands. The run then
 		// still has no targets, which is not an error. It is resolved again later.
 		return nil
@@ -124,7 +124,7 @@ func (r *runController) checkTargetsWereSet(proposalErr error) error {
 
 	// A run that is queued behind another run can't get targets, so a conflict is expected. The run can become queued
 	// during the proposal, when a lost machine of the other run reconnects.
-	isQueued := view.Held(r.num) != nil // Held returns the run that blocks this one
+	isQueued := view.BlockingRun(r.num) != nil // Held returns the run that blocks this one
 	expectedConflict := isQueued && model.CodeOf(proposalErr) == model.CodeConflict
 	if proposalErr != nil && !expectedConflict {
 		return proposalErr
@@ -145,11 +145,11 @@ func canLaunchImmediately(view View, run *model.Run, job *model.Job) bool {
 		return false // such jobs go through launchWithoutWrappers
 	}
 	// A start delay, a deadline, a run to replace or a limited resource must be checked before the launch.
-	deadline, _ := view.StartBy(run.Num)
+	deadline, _ := view.StartDeadline(run.Num)
 	return job.Splay == 0 &&
 		deadline == 0 &&
-		job.Queue != model.QueueReplace &&
-		len(view.UsesOf(run.Num)) == 0
+		job.OverlapAction != model.QueueReplace &&
+		len(view.ResourcesOfRun(run.Num)) == 0
 }
 
 // spareCandidates is how many extra machines are kept as candidates when a job sets number_of_targets. A spare takes
@@ -171,7 +171,7 @@ func trimCandidateMachines(
 		return machines // such a run prefers certain machines, which must stay in the list
 	}
 	status, _ := view.Job(run.Job)
-	if status.Active > 1 && !job.AllowOverlap {
+	if status.ActiveRuns > 1 && !job.AllowOverlap {
 		return machines // another run of the job may be using some of the machines
 	}
 
@@ -180,7 +180,7 @@ func trimCandidateMachines(
 	up, down := 0, 0
 	nowMillis := now.UnixMilli()
 	for _, m := range machines {
-		inMaintenance := view.KeptFrom(m.Machine, nowMillis) != ""
+		inMaintenance := view.MachineMaintenance(m.Machine, nowMillis) != ""
 		switch {
 		case inMaintenance:
 			// The machine can't be picked, but the run records it.
@@ -202,8 +202,8 @@ func trimCandidateMachines(
 // lastMachinesMayMissTurn reports whether the run could end while some of its machines are still waiting for a limited
 // resource. The job settings "overlap: replace" and "start_within" can end a run that early.
 func (r *runController) lastMachinesMayMissTurn(job *model.Job) bool {
-	canEndEarly := job.Queue == model.QueueReplace || job.StartWithin > 0
-	return canEndEarly && len(r.leader.state.View().UsesOf(r.num)) > 0
+	canEndEarly := job.OverlapAction == model.QueueReplace || job.StartWithin > 0
+	return canEndEarly && len(r.leader.state.View().ResourcesOfRun(r.num)) > 0
 }
 
 // sortMachinesInGivenOrder sorts machines into the order of the given list of names.

@@ -17,10 +17,10 @@ type candidateView struct {
 }
 
 func (v candidateView) Job(string) (model.JobStatus, bool) {
-	return model.JobStatus{Active: v.activeRuns}, true
+	return model.JobStatus{ActiveRuns: v.activeRuns}, true
 }
 
-func (v candidateView) KeptFrom(machine string, _ int64) string {
+func (v candidateView) MachineMaintenance(machine string, _ int64) string {
 	if machine == v.inMaintenance {
 		return "maintenance"
 	}
@@ -71,9 +71,9 @@ type launchConditionsView struct {
 	resources []string
 }
 
-func (v launchConditionsView) StartBy(uint64) (int64, string) { return v.deadline, "" }
+func (v launchConditionsView) StartDeadline(uint64) (int64, string) { return v.deadline, "" }
 
-func (v launchConditionsView) UsesOf(uint64) []string { return v.resources }
+func (v launchConditionsView) ResourcesOfRun(uint64) []string { return v.resources }
 
 func TestCanLaunchImmediatelyOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -84,7 +84,7 @@ func TestCanLaunchImmediatelyOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
 		"plain job":  {job: model.Job{UseWrapper: true}, want: true},
 		"no wrapper": {},
 		"splay":      {job: model.Job{UseWrapper: true, Splay: 1}},
-		"replace":    {job: model.Job{UseWrapper: true, Queue: model.QueueReplace}},
+		"replace":    {job: model.Job{UseWrapper: true, OverlapAction: model.QueueReplace}},
 		"deadline":   {job: model.Job{UseWrapper: true}, view: launchConditionsView{deadline: 1}},
 		"resource":   {job: model.Job{UseWrapper: true}, view: launchConditionsView{resources: []string{"db"}}},
 	} {

@@ -72,8 +72,10 @@ func (f *splitFleet) Publish(ctx context.Context, launch *model.Launch, _ *model
 	}
 }
 
-// Judge confirms all machines, until they are demoted.
-func (f *splitFleet) Judge(ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string)) error {
+// ConfirmMatch confirms all machines, until they are demoted.
+func (f *splitFleet) ConfirmMatch(
+	ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string),
+) error {
 	if f.isDemoted.Load() {
 		<-ctx.Done()
 		return nil
@@ -85,7 +87,7 @@ func (f *splitFleet) Judge(ctx context.Context, _ *model.Job, machines []string,
 }
 
 func (f *splitFleet) countUnfinishedRuns() (count int) {
-	for range (modelView{f.harness.model}).Unfinished {
+	for range (modelView{f.harness.model}).UnfinishedRuns {
 		count++
 	}
 	return count
@@ -117,7 +119,7 @@ func TestDeadMasterFailsOnlyItsOwnMachines(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newSplitFleet(t, test.machines)
 				defer f.depose()
-				f.sched.options.Waiters = nil
+				f.sched.options.Standbys = nil
 				f.isSecondDown.Store(true)
 
 				f.lead()
@@ -136,7 +138,7 @@ func TestShortSaltOutageLosesNoQueuedMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSplitFleet(t, numberedNames("c%04d", 2000))
 		defer f.depose()
-		f.sched.options.Waiters = nil
+		f.sched.options.Standbys = nil
 
 		f.lead()
 		for tenths := range 2000 {
@@ -240,7 +242,7 @@ func TestNewLeaderWatchesRunningCommandsForRestarts(t *testing.T) {
 		f.harness.model.setTargetState(1, "c-off", model.Granted)
 		f.harness.model.applyExternal(func() ([]uint64, bool) {
 			target := &f.harness.model.runs[1].targets[0]
-			target.Won = true
+			target.HasGrantHolder = true
 			target.BootID = "first"
 			return nil, false
 		})

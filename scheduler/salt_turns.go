@@ -41,14 +41,15 @@ func (p *launchPublisher) holdForSalt(part *model.Launch) {
 func (p *launchPublisher) takesTurns() bool {
 	leader := p.controller.leader
 	launcher := leader.launcherFor(leader.state.View().Settings())
-	return len(p.launch.Targets) > maxThrottledBatchSize && launcher != nil && !launcher.Certain()
+	return len(p.launch.Targets) > maxThrottledBatchSize && launcher != nil && !launcher.IsPublishReliable()
 }
 
 // hasTimeToWait reports whether less than half of the time for the job's start_within has passed.
 func (p *launchPublisher) hasTimeToWait() bool {
 	leader := p.controller.leader
-	deadline, _ := leader.state.View().StartBy(p.launch.Run)
-	return deadline == 0 || time.UnixMilli(deadline).Sub(leader.options.Wall()) > leader.clock.now()-p.batch.startedAt
+	deadline, _ := leader.state.View().StartDeadline(p.launch.Run)
+	return deadline == 0 ||
+		time.UnixMilli(deadline).Sub(leader.options.WallClock()) > leader.clock.now()-p.batch.startedAt
 }
 
 // publishHeldMachines starts wrappers on the machines from holdForSalt, until ctx is done.

@@ -137,7 +137,7 @@ func newHarness(t *testing.T) *harness {
 			}
 			return h.launcher
 		},
-		Clocks: h, Wall: h.wall,
+		Clocks: h, WallClock: h.wall,
 	})
 	h.model.onChange = h.sched.NotifyStateChanged
 	return h
@@ -149,7 +149,7 @@ func (h *harness) wall() time.Time {
 	return time.Now().Add(h.clockOffset)
 }
 
-func (h *harness) Agreed(context.Context) (time.Duration, bool, error) {
+func (h *harness) OffsetFromMajority(context.Context) (time.Duration, bool, error) {
 	h.clockMu.Lock()
 	defer h.clockMu.Unlock()
 	return h.agreed()
@@ -213,7 +213,7 @@ func (h *harness) runCommand(fields []string) error {
 	case "status":
 		status := h.sched.Status()
 		h.model.logf("leading=%v jobs=%d unfinished=%d watched=%d alarm=%q",
-			status.Leading, status.Jobs, status.Unfinished, status.Watched, status.Alarm)
+			status.Leading, status.Jobs, status.UnfinishedRuns, status.WatchedTargets, status.PauseReason)
 	case "advance", "freeze", "jump", "clock":
 		return h.runTimeCommand(fields[0], args)
 	default:
@@ -284,7 +284,7 @@ func newTestJob(name string) *model.Job {
 		Targets:      []string{"*"},
 		TargetType:   "glob",
 		UseWrapper:   true,
-		Start:        model.StartClaim,
+		StartMode:    model.StartClaim,
 		MisfireGrace: time.Minute,
 	}
 }
@@ -306,7 +306,7 @@ func (h *harness) addJob(args []string) (err error) {
 			j.Batch.Size, err = strconv.Atoi(value)
 		case "direct":
 			j.UseWrapper = false
-			j.Start = model.StartDirect
+			j.StartMode = model.StartDirect
 			j.OutputLimit = 100_000
 			j.KillGrace = 10 * time.Second
 		case "splay":
@@ -362,7 +362,7 @@ func (h *harness) changeSettings(options []string) error {
 
 func (h *harness) applyConfig() {
 	h.wg.Go(func() {
-		if err := h.sched.Apply(h.t.Context(), nil); err != nil {
+		if err := h.sched.ApplyConfig(h.t.Context(), nil); err != nil {
 			h.model.logf("config: %v", err)
 		}
 	})
@@ -428,7 +428,7 @@ func (h *harness) runEventCommand(fields []string) error {
 			h.model.confirmResult(num, name)
 		case "back":
 			for _, ref := range h.model.reconnect(num, name) {
-				h.sched.Contact(ref)
+				h.sched.RecordContact(ref)
 			}
 		default:
 			state, ok := model.ParseTargetState(fields[0])
@@ -440,7 +440,7 @@ func (h *harness) runEventCommand(fields []string) error {
 				return fmt.Errorf("no target %s of run %d can become %s", name, num, state)
 			}
 			for _, ref := range moved {
-				h.sched.Contact(ref)
+				h.sched.RecordContact(ref)
 			}
 		}
 	}
@@ -450,7 +450,7 @@ func (h *harness) runEventCommand(fields []string) error {
 func (h *harness) sendHeartbeat(num uint64, name string) {
 	modelView{h.model}.TargetsOf(num, 0, func(t model.Target) bool {
 		if t.Machine == name {
-			h.sched.Contact(t.Ref)
+			h.sched.RecordContact(t.Ref)
 		}
 		return true
 	})

@@ -16,9 +16,9 @@ import (
 
 // ClockComparer compares this node's wall clock with the clocks of the other nodes.
 type ClockComparer interface {
-	// Agreed returns how far this node's wall clock is ahead of the time that a majority of nodes agrees on (their
-	// median). In a single-node cluster, alone is true. An error means that no majority agrees on the time.
-	Agreed(ctx context.Context) (offset time.Duration, alone bool, err error)
+	// OffsetFromMajority returns how far this node's wall clock is ahead of the time that a majority of nodes agrees on
+	// (their median). In a single-node cluster, alone is true. An error means that no majority agrees on the time.
+	OffsetFromMajority(ctx context.Context) (offset time.Duration, alone bool, err error)
 }
 
 // Options configures a [Scheduler]. State, Launcher and Clocks are required.
@@ -28,15 +28,15 @@ type Options struct {
 	// Launcher returns the launcher that the settings select, or nil if there is none. It is called often and must be
 	// fast.
 	Launcher func(*model.Settings) Launcher
-	// Waiters gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
+	// Standbys gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
 	// is used only if the settings allow standby wrappers.
-	Waiters StandbyWrappers
+	Standbys StandbyWrappers
 	// ClusterBacklog returns the backlog that the nodes last reported. It must be fast, and may be nil.
 	ClusterBacklog func() backlog.ByJob
 	// Clocks compares this node's wall clock with those of the other nodes.
 	Clocks ClockComparer
-	// Wall returns the time on this node's wall clock. It defaults to time.Now.
-	Wall func() time.Time
+	// WallClock returns the time on this node's wall clock. It defaults to time.Now.
+	WallClock func() time.Time
 	// Logger receives the scheduler's log messages. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
@@ -51,7 +51,7 @@ var (
 )
 
 // Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use
-// and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead block on Raft.
+// and may be called at any time. Only Lead, ApplyConfig and ApplyConfigBeforeLead block on Raft.
 type Scheduler struct {
 	options Options
 	// current is the state of the running call to Lead, or nil if this node is not the leader.
@@ -62,8 +62,8 @@ type Scheduler struct {
 
 // New returns a Scheduler. It starts no goroutines until [Scheduler.Lead] is called.
 func New(options Options) *Scheduler {
-	if options.Wall == nil {
-		options.Wall = time.Now
+	if options.WallClock == nil {
+		options.WallClock = time.Now
 	}
 	if options.ClusterBacklog == nil {
 		options.ClusterBacklog = func() backlog.ByJob { return nil }
@@ -101,8 +101,8 @@ func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
 	}
 }
 
-// Contact records a sign of life from a target's wrapper, such as a request to start, a report or a heartbeat.
-func (s *Scheduler) Contact(ref model.TargetRef) {
+// RecordContact records a sign of life from a target's wrapper, such as a request to start, a report or a heartbeat.
+func (s *Scheduler) RecordContact(ref model.TargetRef) {
 	if l := s.current.Load(); l != nil {
 		l.silence.recordContact(ref, l.clock.now())
 	}
@@ -137,11 +137,11 @@ func (s *Scheduler) WrapperConnected(info model.WrapperInfo) {
 	l.silence.recordWrapperConnected(info.Launch, info.Machine, l.clock.now())
 }
 
-// Doubts reports whether the target's wrapper has been silent for so long that its machine may have rebooted.
+// SuspectsReboot reports whether the target's wrapper has been silent for so long that its machine may have rebooted.
 //
 // Callers use it when a machine reports a new boot ID. True suggests that the machine rebooted. False suggests that a
 // second host is using the same name.
-func (s *Scheduler) Doubts(ref model.TargetRef) bool {
+func (s *Scheduler) SuspectsReboot(ref model.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isRebootSuspected(ref)
 }
@@ -161,9 +161,9 @@ func (s *Scheduler) StandbyStarted(machine string) {
 	}
 }
 
-// Apply activates a configuration and waits for the result. Scheduled times that are already due are first handled
-// under the old configuration.
-func (s *Scheduler) Apply(ctx context.Context, candidate PendingConfig) error {
+// ApplyConfig activates a configuration and waits for the result. Scheduled times that are already due are first
+// handled under the old configuration.
+func (s *Scheduler) ApplyConfig(ctx context.Context, candidate PendingConfig) error {
 	l := s.current.Load()
 	if l == nil {
 		return ErrNotLeading
@@ -173,14 +173,14 @@ func (s *Scheduler) Apply(ctx context.Context, candidate PendingConfig) error {
 
 // Status describes the scheduler's current activity, for display to users.
 type Status struct {
-	Leading    bool
-	Jobs       int    // number of active jobs
-	NextTick   int64  // next scheduled time of any job, in Unix seconds; 0 if there is none
-	NextJob    string // name of a job that is due at NextTick
-	Unfinished int    // number of unfinished runs
-	Watched    int    // number of targets that are watched for silence
-	// Alarm is the reason why scheduling is paused, or empty if it is not paused.
-	Alarm string
+	Leading        bool
+	Jobs           int    // number of active jobs
+	NextTick       int64  // next scheduled time of any job, in Unix seconds; 0 if there is none
+	NextJob        string // name of a job that is due at NextTick
+	UnfinishedRuns int    // number of unfinished runs
+	WatchedTargets int    // number of targets that are watched for silence
+	// PauseReason is the reason why scheduling is paused, or empty if it is not paused.
+	PauseReason string
 }
 
 // Status returns the scheduler's current status. It returns the zero value if this node is not the leader.
@@ -189,7 +189,9 @@ func (s *Scheduler) Status() Status {
 	if l == nil {
 		return Status{}
 	}
-	status := Status{Leading: true, Unfinished: l.controllers.controllerCount(), Watched: l.silence.targetCount()}
+	status := Status{
+		Leading: true, UnfinishedRuns: l.controllers.controllerCount(), WatchedTargets: l.silence.targetCount(),
+	}
 	l.claimLoop.fillStatus(&status)
 	return status
 }

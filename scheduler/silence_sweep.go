@@ -61,7 +61,7 @@ func (l *leaderTermState) watchReconnectedTargets(
 	var current map[uint64]*model.Run
 
 	// Backs yields the runs that have a reconnected wrapper.
-	view.Backs(func(run *model.Run) bool {
+	view.ReconnectedRuns(func(run *model.Run) bool {
 		if current == nil {
 			current = make(map[uint64]*model.Run)
 		}
@@ -71,7 +71,7 @@ func (l *leaderTermState) watchReconnectedTargets(
 		}
 		const firstTarget = 0
 		view.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
-			if t.Back { // the wrapper has reconnected
+			if t.Reconnected { // the wrapper has reconnected
 				l.silence.watchReconnectedTarget(&t, now)
 			}
 			return true
@@ -105,7 +105,7 @@ func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	} else {
 		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
 		defer cancel()
-		err = launcher.Ping(pingCtx, machines, tracker.recordResponse)
+		err = launcher.PingMachines(pingCtx, machines, tracker.recordResponse)
 	}
 	clockEnd := l.clock.now()
 	if err != nil && ctx.Err() == nil {

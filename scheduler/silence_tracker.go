@@ -288,7 +288,7 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 			continue
 		}
 		// A finished target is still watched if its wrapper has reconnected (Back), because its command is running.
-		needsWatching := stored != nil && (!stored.State.Final() || stored.Back)
+		needsWatching := stored != nil && (!stored.State.Final() || stored.Reconnected)
 		if !needsWatching {
 			t.removeLocked(target)
 			continue

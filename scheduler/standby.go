@@ -17,42 +17,42 @@ import (
 // A target is one machine in one run. It is identified by its index in the run.
 
 // StandbyWrappers gives access to the wrappers that were started in advance and are waiting for launches. The place
-// argument of its methods is a result of [Prestarter.Place], usually the path of the wrapper binary.
+// argument of its methods is a result of [StandbyLauncher.StandbyKey], usually the path of the wrapper binary.
 type StandbyWrappers interface {
-	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work.
-	Waits(machine, place string) bool
+	// HasStandby reports whether a standby wrapper on the given machine is connected and waiting for work.
+	HasStandby(machine, place string) bool
 	// AwaitFirstReports waits briefly if this node has just become the leader, and may not know all wrappers yet.
 	AwaitFirstReports(ctx context.Context)
-	// Hand sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
+	// Deliver sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
 	// targets that definitely did not receive the launch.
-	Hand(ctx context.Context, place string, launch *model.Launch, run model.LaunchedRun) (undelivered []uint32)
+	Deliver(ctx context.Context, place string, launch *model.Launch, run model.LaunchedRun) (undelivered []uint32)
 	// Renew keeps the wrappers that wait on the machines from exiting as idle during the next three minutes.
 	Renew(ctx context.Context, place string, machines []string)
 }
 
-// Prestarter is the part of a [Launcher] that starts standby wrappers before a job is due.
-type Prestarter interface {
-	// Place returns the key of the standby wrappers that can run the job, or "" if the job can't use one. A standby
-	// wrapper is a process that waits on a machine for jobs to run.
+// StandbyLauncher is the part of a [Launcher] that starts standby wrappers before a job is due.
+type StandbyLauncher interface {
+	// StandbyKey returns the key of the standby wrappers that can run the job, or "" if the job can't use one. A
+	// standby wrapper is a process that waits on a machine for jobs to run.
 	//
 	// The key is usually the wrapper's path. Jobs with the same key share wrappers.
-	Place(job *model.Job) string
-	// Summon starts a wrapper on each of the machines ahead of time, to wait for the job. The wrappers connect at
+	StandbyKey(job *model.Job) string
+	// StartStandby starts a wrapper on each of the machines ahead of time, to wait for the job. The wrappers connect at
 	// different times within the given duration. A nil error does not guarantee that any wrapper will connect.
-	Summon(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error
-	// Judged reports whether [Prestarter.Judge] must be called before the job can use a pre-started wrapper. This is
-	// necessary if the job selects machines by Salt grains or pillar data, because each machine must check that data
-	// itself.
-	Judged(job *model.Job) bool
-	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
+	StartStandby(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error
+	// NeedsMatchConfirmation reports whether [StandbyLauncher.ConfirmMatch] must be called before the job can use a
+	// pre-started wrapper. This is necessary if the job selects machines by Salt grains or pillar data, because each
+	// machine must check that data itself.
+	NeedsMatchConfirmation(job *model.Job) bool
+	// ConfirmMatch asks the machines whether their own Salt grains or pillar data match the job's target expression. It
 	// calls onConfirmed for each machine that matches, as it replies, so that a silent machine holds up no other.
-	Judge(ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string)) error
+	ConfirmMatch(ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string)) error
 }
 
 // standbyLauncherFor returns the launcher that can start standby wrappers for the job, and the path of the wrapper
 // binary. It returns nil and "" if the job can't use standby wrappers.
-func (l *leaderTermState) standbyLauncherFor(settings *model.Settings, job *model.Job) (Prestarter, string) {
-	standbys := l.options.Waiters
+func (l *leaderTermState) standbyLauncherFor(settings *model.Settings, job *model.Job) (StandbyLauncher, string) {
+	standbys := l.options.Standbys
 	if standbys == nil || !settings.AllowsStandby() {
 		return nil, ""
 	}
@@ -64,7 +64,7 @@ func (l *leaderTermState) standbyLauncherFor(settings *model.Settings, job *mode
 	if launcher == nil {
 		return nil, ""
 	}
-	if wrapperPath := launcher.Place(job); wrapperPath != "" {
+	if wrapperPath := launcher.StandbyKey(job); wrapperPath != "" {
 		return launcher, wrapperPath
 	}
 	return nil, ""
@@ -82,13 +82,13 @@ func (p *launchPublisher) splitByStandby(
 	if launch == nil || prestarter == nil || !ok {
 		return nil, launch
 	}
-	lacksStandby := func(machine string) bool { return !leader.options.Waiters.Waits(machine, wrapperPath) }
+	lacksStandby := func(machine string) bool { return !leader.options.Standbys.HasStandby(machine, wrapperPath) }
 	if slices.ContainsFunc(launch.Machines, lacksStandby) {
-		leader.options.Waiters.AwaitFirstReports(ctx)
+		leader.options.Standbys.AwaitFirstReports(ctx)
 	}
 
 	// If the job selects machines by Salt grains or pillar, only machines that have confirmed the match are eligible.
-	needsConfirmation := prestarter.Judged(p.job)
+	needsConfirmation := prestarter.NeedsMatchConfirmation(p.job)
 	var confirmed map[string]bool
 	if needsConfirmation {
 		confirmed = p.findConfirmedMachines(view, run, launch)
@@ -133,7 +133,7 @@ func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *mod
 	if !ok {
 		return nil
 	}
-	return leader.options.Waiters.Hand(ctx, wrapperPath, launch, model.LaunchedRun{
+	return leader.options.Standbys.Deliver(ctx, wrapperPath, launch, model.LaunchedRun{
 		Ref:          model.TargetRef{Run: launch.Run},
 		Run:          launch.RunID,
 		Job:          launch.Job,

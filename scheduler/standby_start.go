@@ -49,20 +49,20 @@ func (p *targetPrefetcher) selectStandbyStarts(
 	ctx context.Context, wrapperPath string, matched []model.ResolvedMachine,
 ) (machines []string) {
 	view := p.leader.state.View()
-	nowMillis := p.leader.options.Wall().UnixMilli()
+	nowMillis := p.leader.options.WallClock().UnixMilli()
 	var others []string
 	for i := range matched {
 		name := matched[i].Machine
-		if maintenanceWindow := view.KeptFrom(name, nowMillis); maintenanceWindow != "" {
+		if maintenanceWindow := view.MachineMaintenance(name, nowMillis); maintenanceWindow != "" {
 			continue // this must not count as an attempt
 		}
-		if !p.leader.options.Waiters.Waits(name, wrapperPath) && p.allowStandbyStartAttempt(name, wrapperPath) {
+		if !p.leader.options.Standbys.HasStandby(name, wrapperPath) && p.allowStandbyStartAttempt(name, wrapperPath) {
 			machines = append(machines, name)
 		} else {
 			others = append(others, name)
 		}
 	}
-	p.leader.options.Waiters.Renew(ctx, wrapperPath, others)
+	p.leader.options.Standbys.Renew(ctx, wrapperPath, others)
 	return machines
 }
 
@@ -73,14 +73,14 @@ func connectSpread(machines []string) time.Duration {
 
 // startStandbys starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
 func (p *targetPrefetcher) startStandbys(
-	ctx context.Context, prestarter Prestarter, job *model.Job, machines []string, spread time.Duration,
+	ctx context.Context, prestarter StandbyLauncher, job *model.Job, machines []string, spread time.Duration,
 ) {
 	if len(machines) == 0 {
 		return
 	}
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	err := prestarter.Summon(callCtx, job, machines, spread)
+	err := prestarter.StartStandby(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
@@ -88,7 +88,7 @@ func (p *targetPrefetcher) startStandbys(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, machine := range machines {
-		if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
+		if b := p.backoffs[standbyWrapperKey{machine, prestarter.StandbyKey(job)}]; b != nil {
 			b.isPublished, b.hasFailed = err == nil, err != nil && ctx.Err() == nil
 		}
 	}

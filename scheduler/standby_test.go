@@ -23,7 +23,7 @@ type fakeStandbys struct {
 	connected map[string]bool
 }
 
-func (f *fakeStandbys) Waits(machine, place string) bool {
+func (f *fakeStandbys) HasStandby(machine, place string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, ok := f.connected[machine]
@@ -48,7 +48,7 @@ func (*fakeStandbys) AwaitFirstReports(context.Context) {}
 
 func (*fakeStandbys) Renew(context.Context, string, []string) {}
 
-func (f *fakeStandbys) Hand(
+func (f *fakeStandbys) Deliver(
 	_ context.Context, _ string, launch *model.Launch, run model.LaunchedRun,
 ) (undelivered []uint32) {
 	f.mu.Lock()
@@ -65,7 +65,7 @@ func (f *fakeStandbys) Hand(
 			ref := model.TargetRef{Run: run.Ref.Run, Target: launch.Targets[i]}
 			go func() {
 				f.harness.sched.WrapperConnected(model.WrapperInfo{Launch: launch.ID, Machine: name})
-				f.harness.sched.Contact(ref)
+				f.harness.sched.RecordContact(ref)
 				f.harness.completeTarget(run.Ref.Run, name)
 			}()
 		}
@@ -83,16 +83,18 @@ func (h *harness) completeTarget(run uint64, machine string) {
 	}
 }
 
-func (f *fakeLauncher) Place(*model.Job) string { return "here" }
+func (f *fakeLauncher) StandbyKey(*model.Job) string { return "here" }
 
 func (f *fakeLauncher) ExpandedTargets(*model.Job) string {
 	return fmt.Sprint(f.redefinitions.Load())
 }
 
-func (f *fakeLauncher) Judged(job *model.Job) bool { return job.TargetType == "grain" }
+func (f *fakeLauncher) NeedsMatchConfirmation(job *model.Job) bool { return job.TargetType == "grain" }
 
-// Judge reports that only machine b has matching grains.
-func (f *fakeLauncher) Judge(ctx context.Context, job *model.Job, machines []string, onConfirmed func(string)) error {
+// ConfirmMatch reports that only machine b has matching grains.
+func (f *fakeLauncher) ConfirmMatch(
+	ctx context.Context, job *model.Job, machines []string, onConfirmed func(string),
+) error {
 	if err := f.injectFault(ctx, &f.confirmFault); err != nil {
 		return err
 	}
@@ -105,7 +107,7 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *model.Job, machines []str
 	return nil
 }
 
-func (f *fakeLauncher) Summon(ctx context.Context, job *model.Job, machines []string, _ time.Duration) error {
+func (f *fakeLauncher) StartStandby(ctx context.Context, job *model.Job, machines []string, _ time.Duration) error {
 	f.model.logf("ring %s for %s", strings.Join(machines, " "), job.Name)
 	err := f.injectFault(ctx, &f.publishFault)
 	sleep.For(ctx, time.Duration(f.summonDelay.Load()))
@@ -123,7 +125,7 @@ func (f *fakeLauncher) failCallsToMinions(fault string) {
 func newStandbyHarness(t *testing.T, connected map[string]bool) (*harness, *fakeStandbys) {
 	h := newHarness(t)
 	standbys := &fakeStandbys{harness: h, connected: connected}
-	h.sched.options.Waiters = standbys
+	h.sched.options.Standbys = standbys
 	h.launcher.uncertain = true
 	h.launcher.onPublish = func(launch *model.Launch) {
 		for _, name := range launch.Machines {
@@ -675,7 +677,7 @@ func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 // If the settings or the job rule out standby wrappers, launches go only through the launcher.
 func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
 	for name, change := range map[string]func(h *harness, j *model.Job){
-		"switched off": func(h *harness, _ *model.Job) { h.model.settings.NoneWaits = true },
+		"switched off": func(h *harness, _ *model.Job) { h.model.settings.DisableStandby = true },
 		"token as identity": func(h *harness, _ *model.Job) {
 			h.model.settings.WrapperIdentity = model.IdentityToken
 		},
@@ -747,7 +749,7 @@ func TestEditOfLauncherSettingsOutdatesPrefetchedTargets(t *testing.T) {
 // While no master responds, a new leader has no confirmations from the machines, so it dispatches to the machines of
 // the job's last run.
 func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
-	// Each pair holds the faults for Resolve and for Judge.
+	// Each pair holds the faults for Resolve and for ConfirmMatch.
 	for _, faults := range [][2]string{{"hang", ""}, {"down", ""}, {"", "hang"}, {"", "down"}} {
 		synctest.Test(t, func(t *testing.T) {
 			h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})

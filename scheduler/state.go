@@ -26,12 +26,12 @@ type View interface {
 	Run(num uint64) (*model.Run, bool)
 	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
 	RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool)
-	// Unfinished yields the runs that have not ended.
-	Unfinished(yield func(*model.Run) bool)
+	// UnfinishedRuns yields the runs that have not ended.
+	UnfinishedRuns(yield func(*model.Run) bool)
 
-	// Retries returns up to limit runs that are due for a retry at nowMillis. It also returns when the next retry is
+	// DueRetries returns up to limit runs that are due for a retry at nowMillis. It also returns when the next retry is
 	// due, in Unix milliseconds, or 0 if there is none.
-	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+	DueRetries(nowMillis int64, limit int) (due []uint64, next int64)
 	// DuePlannedStarts returns the IDs of up to limit planned starts (manual runs requested in advance) that are due at
 	// nowMillis. It also returns when the next one is due, in Unix milliseconds, or 0 if there is none.
 	DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64)
@@ -39,37 +39,37 @@ type View interface {
 	// the run. The yield function may modify the slice.
 	CatchUpCandidates(nowMillis int64, yield func(job string, machines []string))
 
-	// Backs yields each run that has a reconnected wrapper. A wrapper counts only if it came back after the leader had
-	// assumed that it was lost.
-	Backs(yield func(*model.Run) bool)
+	// ReconnectedRuns yields each run that has a reconnected wrapper. A wrapper counts only if it came back after the
+	// leader had assumed that it was lost.
+	ReconnectedRuns(yield func(*model.Run) bool)
 
-	// Held returns the earlier run that blocks the given run. It returns nil if the given run is not queued.
-	Held(run uint64) *model.Run
-	// UsesOf returns the names of the limited resources that the run uses.
-	UsesOf(run uint64) []string
-	// FindsPlace reports whether a run can start on one of its waiting machines now. This requires a free slot in each
+	// BlockingRun returns the earlier run that blocks the given run. It returns nil if the given run is not queued.
+	BlockingRun(run uint64) *model.Run
+	// ResourcesOfRun returns the names of the limited resources that the run uses.
+	ResourcesOfRun(run uint64) []string
+	// HasFreeSlot reports whether a run can start on one of its waiting machines now. This requires a free slot in each
 	// shared resource that the run uses.
-	FindsPlace(run uint64) bool
+	HasFreeSlot(run uint64) bool
 	// NextLaunchEndsTargets reports whether a run should stop waiting for a slot, because launching its next batch at
 	// nowMillis would end the machine that it waits for.
 	NextLaunchEndsTargets(run uint64, nowMillis int64) bool
-	// StartBy returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none. The
-	// reason is the text to record for machines that miss the deadline.
-	StartBy(run uint64) (millis int64, reason string)
-	// Doubtful yields the finished runs in which the leader had to assume a result, because a machine never reported
-	// one. It covers the runs that ended after the given time, in Unix milliseconds, and any run in which such a
-	// machine holds resource slots.
-	Doubtful(sinceMillis int64, yield func(*model.Run) bool)
+	// StartDeadline returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none.
+	// The reason is the text to record for machines that miss the deadline.
+	StartDeadline(run uint64) (millis int64, reason string)
+	// RunsWithAssumedResults yields the finished runs in which the leader had to assume a result, because a machine
+	// never reported one. It covers the runs that ended after the given time, in Unix milliseconds, and any run in
+	// which such a machine holds resource slots.
+	RunsWithAssumedResults(sinceMillis int64, yield func(*model.Run) bool)
 	// Target returns the state of one machine in one run.
 	Target(ref model.TargetRef) (model.Target, bool)
 	// TargetsOf yields the run's targets in order. The from argument is the index of the first target to yield.
 	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)
 
-	// KeptFrom returns the reason why maintenance keeps jobs off a machine, or "" if the machine is not in maintenance.
-	// millis is the time to check, in Unix milliseconds.
-	KeptFrom(machine string, millis int64) string
-	// Keeps reports whether a job is paused or in maintenance at the given time, in Unix milliseconds.
-	Keeps(job *model.Job, millis int64) bool
+	// MachineMaintenance returns the reason why maintenance keeps jobs off a machine, or "" if the machine is not in
+	// maintenance. millis is the time to check, in Unix milliseconds.
+	MachineMaintenance(machine string, millis int64) string
+	// JobInMaintenance reports whether a job is paused or in maintenance at the given time, in Unix milliseconds.
+	JobInMaintenance(job *model.Job, millis int64) bool
 }
 
 // ReplicatedState lets the scheduler read and change the cluster's state.
@@ -129,9 +129,9 @@ type ReplicatedState interface {
 	// CatchUp starts a job on machines that missed its scheduled run. It ignores machines that no longer need to catch
 	// up. If the list is very long, it may leave some machines for a later call.
 	CatchUp(ctx context.Context, job string, machines []string) error
-	// PullMarks rewinds every job's schedule to the given time, in Unix seconds. Later scheduled times then no longer
-	// count as handled. It is used to recover from a clock that was set too far ahead.
-	PullMarks(ctx context.Context, tick int64) error
+	// RewindSchedules rewinds every job's schedule to the given time, in Unix seconds. Later scheduled times then no
+	// longer count as handled. It is used to recover from a clock that was set too far ahead.
+	RewindSchedules(ctx context.Context, tick int64) error
 }
 
 // PendingConfig is a configuration that is waiting to be activated. It is opaque to the scheduler, and only the

@@ -170,9 +170,9 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[mod
 	consider := func(t model.Target) {
 		mayBeRunning := t.State == model.Granted || t.State == model.Started || t.State == model.Lost
 		// Won means that the wrapper may run the command and has sent no result. Back means that it has reconnected.
-		awaitsResult := t.Won && !t.Back && t.Reboot == nil
+		awaitsResult := t.HasGrantHolder && !t.Reconnected && t.Reboot == nil
 		// If two hosts have used the same machine name, a different boot ID doesn't prove a reboot.
-		hasReliableBootID := t.BootID != "" && !t.TwoHosts
+		hasReliableBootID := t.BootID != "" && !t.HasDuplicateHost
 		if mayBeRunning && awaitsResult && hasReliableBootID {
 			silent[t.Ref] = t
 		}
@@ -193,11 +193,11 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[mod
 	}
 
 	// Also check recently finished runs in which a result was only assumed. Doubtful yields those runs.
-	since := r.leader.options.Wall().Add(-rebootCheckPeriod).UnixMilli()
-	view.Doubtful(since, func(run *model.Run) bool {
+	since := r.leader.options.WallClock().Add(-rebootCheckPeriod).UnixMilli()
+	view.RunsWithAssumedResults(since, func(run *model.Run) bool {
 		const firstTarget = 0
 		view.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
-			if t.Presumed {
+			if t.Assumed {
 				consider(t)
 			}
 			return true

@@ -46,7 +46,7 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 					h.model.setTargetState(l.Run, "a", model.Started)
 					h.model.applyExternal(func() ([]uint64, bool) {
 						target := &h.model.runs[l.Run].targets[0]
-						target.Won, target.BootID = true, "old"
+						target.HasGrantHolder, target.BootID = true, "old"
 						h.model.jobs["j"].paused = true
 						return []uint64{l.Run}, true
 					})

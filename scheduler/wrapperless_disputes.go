@@ -65,11 +65,12 @@ func (w *wrapperlessLaunch) settleDeclines(
 	if len(fresh) > 0 {
 		w.hasHadSuspect.Store(true)
 		w.settling.Go(func() {
-			settler.Settle(ctx, w.job, fresh, targeting.Declined, func(machine string, ruling targeting.Ruling) {
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				w.declined[machine] = &ruling
-			})
+			settler.RuleOnSuspects(ctx, w.job, fresh, targeting.Declined,
+				func(machine string, ruling targeting.Ruling) {
+					w.mu.Lock()
+					defer w.mu.Unlock()
+					w.declined[machine] = &ruling
+				})
 		})
 	}
 	return settled

@@ -59,7 +59,7 @@ func (w *wrapperlessLaunch) queryMachinesStillRunning(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return launcher.Running(ctx, w.launch, machines)
+	return launcher.FindRunning(ctx, w.launch, machines)
 }
 
 // recordMachinesAlive records a sign of life for the launch's targets on the given machines.

@@ -20,24 +20,24 @@ import (
 //
 // Salt's word for sending a command is "publish". A target is one machine's part in a run.
 
-// DirectLauncher is the part of a [Launcher] that runs a job's command on a machine directly, without a wrapper.
-type DirectLauncher interface {
+// WrapperlessLauncher is the part of a [Launcher] that runs a job's command on a machine directly, without a wrapper.
+type WrapperlessLauncher interface {
 	// CanExecute reports whether the launcher supports this. If it doesn't, every job gets a wrapper.
 	CanExecute() bool
-	// Locate finds out how to reach each machine now, if there are several ways.
-	Locate(ctx context.Context, machines []string)
+	// RefreshRoutes finds out how to reach each machine now, if there are several ways.
+	RefreshRoutes(ctx context.Context, machines []string)
 	// Execute runs the job's command at most once on each of the launch's machines, and starts nothing after the
 	// deadline. It returns the machines that certainly did not receive the command. The caller may retry those machines
 	// with the same launch ID.
 	Execute(
 		ctx context.Context, launch *model.Launch, job *model.Job, deadline time.Time,
 	) (unreached []string, err error)
-	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
-	// may be omitted.
-	Returned(ctx context.Context, launch *model.Launch, job *model.Job) ([]model.WrapperlessResult, error)
-	// Running asks the machines whether the command is still running, and returns those that say yes. An error means
-	// that no machine could be asked.
-	Running(ctx context.Context, launch *model.Launch, machines []string) ([]string, error)
+	// FetchResults returns the results that have arrived from the launch's machines so far. Output beyond the job's
+	// limit may be omitted.
+	FetchResults(ctx context.Context, launch *model.Launch, job *model.Job) ([]model.WrapperlessResult, error)
+	// FindRunning asks the machines whether the command is still running, and returns those that say yes. An error
+	// means that no machine could be asked.
+	FindRunning(ctx context.Context, launch *model.Launch, machines []string) ([]string, error)
 	// Stop asks the machines to stop the command. If hard is true, the command must be ended immediately. The scheduler
 	// sets hard only after a first request has not worked.
 	Stop(ctx context.Context, launch *model.Launch, machines []string, hard bool) error
@@ -78,8 +78,8 @@ type wrapperlessLaunch struct {
 	nextAssumeAt map[string]time.Duration     // earliest time to propose each machine's assumed result again
 }
 
-// maxLocationAge is how long a run relies on the result of Locate. A run with resources launches its machines in many
-// small steps, and must not ping all that wait at each of them.
+// maxLocationAge is how long a run relies on the result of RefreshRoutes. A run with resources launches its machines in
+// many small steps, and must not ping all that wait at each of them.
 const maxLocationAge = 10 * time.Second
 
 // locateNextBatch prepares the launcher for a command that can be sent only once. It comes before the launch is
@@ -99,7 +99,7 @@ func (r *runController) locateNextBatch(ctx context.Context, run *model.Run, job
 		}
 		return len(machines) < size
 	})
-	launcher.Locate(ctx, machines)
+	launcher.RefreshRoutes(ctx, machines)
 	r.locatedAt = time.Now()
 }
 
@@ -147,7 +147,7 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *model.R
 	for _, i := range newest.Targets {
 		t, ok := view.Target(model.TargetRef{Run: run.Num, Target: i})
 		// Won is true from the permission to start until the final result. The nonce identifies who has the permission.
-		awaitsResult := ok && t.Won
+		awaitsResult := ok && t.HasGrantHolder
 		if awaitsResult && t.Nonce.IsWrapperless() {
 			launch.Machines = append(launch.Machines, t.Machine)
 			launch.Targets = append(launch.Targets, i)
@@ -214,7 +214,7 @@ func (w *wrapperlessLaunch) run(ctx context.Context) {
 
 // wrapperlessLauncherFor returns the launcher that runs job without a wrapper. It returns nil if the job uses a
 // wrapper, or if the configured launcher does not support direct execution.
-func (l *leaderTermState) wrapperlessLauncherFor(job *model.Job) DirectLauncher {
+func (l *leaderTermState) wrapperlessLauncherFor(job *model.Job) WrapperlessLauncher {
 	if job.UseWrapper {
 		return nil
 	}
@@ -227,7 +227,7 @@ func (l *leaderTermState) wrapperlessLauncherFor(job *model.Job) DirectLauncher 
 
 var errLauncherNeedsWrapper = errors.New("the configured launcher can't run commands without a wrapper")
 
-func (w *wrapperlessLaunch) launcher() (DirectLauncher, error) {
+func (w *wrapperlessLaunch) launcher() (WrapperlessLauncher, error) {
 	if launcher := w.leader.wrapperlessLauncherFor(w.job); launcher != nil {
 		return launcher, nil
 	}
@@ -274,7 +274,7 @@ func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*model.Target) bool)
 	for _, i := range w.launch.Targets {
 		t, ok := view.Target(model.TargetRef{Run: w.launch.Run, Target: i})
 		// The nonce identifies who has the permission. Won becomes false when the final result arrives.
-		holdsPermission := ok && t.Won && t.Nonce == nonce
+		holdsPermission := ok && t.HasGrantHolder && t.Nonce == nonce
 		if holdsPermission && keep(&t) {
 			targets = append(targets, t)
 		}

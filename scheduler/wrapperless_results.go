@@ -47,7 +47,7 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		}
 
 		// A target is unconfirmed if it has no outcome yet, or only an assumed one.
-		unconfirmed := w.targetsAllowedToStart(func(t *model.Target) bool { return !t.State.Final() || t.Presumed })
+		unconfirmed := w.targetsAllowedToStart(func(t *model.Target) bool { return !t.State.Final() || t.Assumed })
 		unfinished := w.unfinishedTargets()
 		now := w.leader.clock.now()
 		switch {
@@ -80,7 +80,7 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 	if err != nil {
 		return
 	}
-	results, err := launcher.Returned(ctx, w.narrowLaunchTo(unconfirmed), w.job)
+	results, err := launcher.FetchResults(ctx, w.narrowLaunchTo(unconfirmed), w.job)
 	if err != nil {
 		return // the next poll tries again
 	}
@@ -139,8 +139,8 @@ func updatesFromResult(result *model.WrapperlessResult, outputLimit int64) (upda
 	if int64(len(output)) > limit {
 		output = output[:limit]
 	}
-	// The launcher may already have cut the output, by LeftOut bytes.
-	omitted := len(result.Output) - len(output) + result.LeftOut
+	// The launcher may already have cut the output, by LeftOutBytes bytes.
+	omitted := len(result.Output) - len(output) + result.LeftOutBytes
 
 	seq := uint64(1)
 	for chunk := range slices.Chunk(output, maxChunkBytes) {
@@ -148,7 +148,7 @@ func updatesFromResult(result *model.WrapperlessResult, outputLimit int64) (upda
 		seq++
 	}
 	if omitted > 0 {
-		updates = append(updates, model.Update{Kind: model.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
+		updates = append(updates, model.Update{Kind: model.UpdateSkip, Seq: seq, SkippedBytes: uint64(omitted)})
 		seq++
 	}
 

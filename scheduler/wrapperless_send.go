@@ -49,7 +49,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
 		if launcher := w.leader.launcherFor(w.leader.state.View().Settings()); launcher != nil {
-			launcher.Locate(ctx, remaining.Machines)
+			launcher.RefreshRoutes(ctx, remaining.Machines)
 			w.recordMachinesAlive(remaining.Machines)
 		}
 		if isLate, reason := w.leader.isTooLateToStart(w.leader.state.View(), w.launch.Run); isLate {
@@ -180,12 +180,12 @@ func (w *wrapperlessLaunch) markTargetsUnmatched(ctx context.Context, reasonByMa
 // Call it only right after committing a Raft entry, so that the maintenance windows are up to date.
 func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	view := w.leader.state.View()
-	now := w.leader.options.Wall().UnixMilli()
+	now := w.leader.options.WallClock().UnixMilli()
 	remaining := w.launchForUnreachedTargets()
 	var reports []model.Report
 	w.mu.Lock()
 	for i, machine := range remaining.Machines {
-		if maintenanceReason := view.KeptFrom(machine, now); maintenanceReason != "" {
+		if maintenanceReason := view.MachineMaintenance(machine, now); maintenanceReason != "" {
 			targetIndex := remaining.Targets[i] // Targets has one entry for each of Machines
 			declined := model.Update{Kind: model.UpdateDeclined, Text: maintenanceReason}
 			reports = append(reports, w.newReport(targetIndex, declined))

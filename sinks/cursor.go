@@ -116,7 +116,7 @@ func (l *LogFiles) ensureCursorLoaded() error {
 		return nil
 	}
 
-	c, err := loadCursor(l.disk, l.opts.Cursor)
+	c, err := loadCursor(l.disk, l.opts.CursorPath)
 	_, isIOError := errors.AsType[*fs.PathError](err)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -133,7 +133,7 @@ func (l *LogFiles) ensureCursorLoaded() error {
 
 // persistCursor writes c to the cursor file, and updates l.saved if that succeeds.
 func (l *LogFiles) persistCursor(c logFilesCursor) error {
-	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
+	if err := saveCursor(l.disk, l.opts.CursorPath, &c); err != nil {
 		l.saveFailed = true // the file may now hold either c or l.saved
 		return err
 	}

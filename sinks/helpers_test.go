@@ -40,13 +40,13 @@ func (n *fakeNode) add(events ...model.Event) {
 		e.Seq = n.first + uint64(len(n.events))
 		// Set the sizes as the state machine does. An output with a read error gets one extra byte, so that a read
 		// reaches the error.
-		if e.Type == model.EventMachineResult && e.Stored == 0 {
-			e.Stored = uint64(len(n.outputs[e.Ref]))
+		if e.Type == model.EventMachineResult && e.StoredBytes == 0 {
+			e.StoredBytes = uint64(len(n.outputs[e.Ref]))
 			if n.readErrs[e.Ref] != nil {
-				e.Stored++
+				e.StoredBytes++
 			}
 			for _, g := range n.gaps[e.Ref] {
-				e.LeftOut += g.Bytes
+				e.LeftOutBytes += g.Bytes
 			}
 		}
 		n.events = append(n.events, e)
@@ -88,13 +88,13 @@ func (n *fakeNode) Bounds() (first, next uint64) {
 	return n.first, n.first + uint64(len(n.events))
 }
 
-func (n *fakeNode) Moved() <-chan struct{} {
+func (n *fakeNode) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.moved
 }
 
-func (n *fakeNode) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
+func (n *fakeNode) ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	text, err := n.outputs[ref], n.readErrs[ref]
@@ -126,7 +126,7 @@ func (n *fakeNode) logDir() string {
 // newLogFiles returns a LogFiles for n that uses the real disk. Its cursor file is next to the log directory.
 func (n *fakeNode) newLogFiles() *LogFiles {
 	return NewLogFiles(Options{
-		Feed: n, Outputs: n, Dir: n.logDir, Cursor: filepath.Join(filepath.Dir(n.dir), "cursor"),
+		Feed: n, Outputs: n, Dir: n.logDir, CursorPath: filepath.Join(filepath.Dir(n.dir), "cursor"),
 	})
 }
 

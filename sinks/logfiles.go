@@ -13,25 +13,25 @@ import (
 	"time"
 )
 
-// Options configures LogFiles. Feed, Outputs, Dir and Cursor are required.
+// Options configures LogFiles. Feed, Outputs, Dir and CursorPath are required.
 type Options struct {
 	Feed    EventFeed
 	Outputs OutputStore
 	// Dir returns the log directory from the active settings. If it returns "", no logs are written.
 	Dir func() string
-	// HasRoom is asked before each batch. While it returns false, the logs pause. It may be nil.
-	HasRoom func(dir string) bool
+	// HasDiskSpace is asked before each batch. While it returns false, the logs pause. It may be nil.
+	HasDiskSpace func(dir string) bool
 	// IsCaughtUp reports whether the node has applied everything from before its start. It may be nil.
 	IsCaughtUp func() bool
-	// Cursor is the path of the file that records how far the logs are written. It belongs in the node's data
+	// CursorPath is the path of the file that records how far the logs are written. It belongs in the node's data
 	// directory.
-	Cursor string
-	Logger *slog.Logger // nil discards the messages
+	CursorPath string
+	Logger     *slog.Logger // nil discards the messages
 	// Interval is the minimum pause between batches once the logs have caught up with the feed. The default is 1s.
 	// After a slow batch, the pause is up to five times as long. This keeps the disk free for the replicated state.
 	Interval time.Duration
-	// Retry is the pause after an error. The default is 1s.
-	Retry time.Duration
+	// RetryDelay is the pause after an error. The default is 1s.
+	RetryDelay time.Duration
 }
 
 const (
@@ -67,7 +67,7 @@ type LogFiles struct {
 	disk     fileSystem
 	renderer *Renderer
 	limits   batchLimits
-	problem  atomic.Value // the result of Problem
+	problem  atomic.Value // the result of FailureReason
 
 	// The remaining fields are owned by the goroutine that calls Run.
 
@@ -90,7 +90,7 @@ type LogFiles struct {
 // NewLogFiles returns a LogFiles, which writes nothing until Run is called.
 func NewLogFiles(o Options) *LogFiles {
 	o.Interval = cmp.Or(o.Interval, time.Second)
-	o.Retry = cmp.Or(o.Retry, time.Second)
+	o.RetryDelay = cmp.Or(o.RetryDelay, time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &LogFiles{
 		opts:       o,
@@ -107,7 +107,7 @@ func NewLogFiles(o Options) *LogFiles {
 func (l *LogFiles) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		// This channel is closed when the feed grows. Get it before reading the feed, so that no event is missed.
-		feedGrew := l.opts.Feed.Moved()
+		feedGrew := l.opts.Feed.Changed()
 		start := time.Now()
 		more, err := l.processNewEvents(ctx)
 		if ctx.Err() != nil {
@@ -117,10 +117,10 @@ func (l *LogFiles) Run(ctx context.Context) error {
 
 		switch {
 		case errors.Is(err, errNoRoom):
-			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
+			waitForWakeOrTimeout(ctx, nil, l.opts.RetryDelay)
 		case err != nil:
 			l.warnThrottled("writing job logs failed, will retry", "err", err)
-			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
+			waitForWakeOrTimeout(ctx, nil, l.opts.RetryDelay)
 		case !more:
 			// The logs have caught up. Pause, and then wait for new events.
 			waitForWakeOrTimeout(ctx, nil, l.pauseAfterBatch(time.Since(start)))
@@ -134,13 +134,14 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	return nil
 }
 
-// Problem says why log files can't be written now, or returns "". It is safe to call during Run.
-func (l *LogFiles) Problem() string {
+// FailureReason says why log files can't be written now, or returns "". It is safe to call during Run.
+func (l *LogFiles) FailureReason() string {
 	text, _ := l.problem.Load().(string)
 	return text
 }
 
-// describeProblem returns the text for Problem after a batch. Waiting for room or for output is reported elsewhere.
+// describeProblem returns the text for FailureReason after a batch. Waiting for room or for output is reported
+// elsewhere.
 func (l *LogFiles) describeProblem(batchErr error) string {
 	if _, isSystemError := errors.AsType[syscall.Errno](batchErr); isSystemError {
 		return batchErr.Error()
@@ -172,7 +173,7 @@ func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) 
 
 	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
 	dir := l.opts.Dir()
-	if l.opts.HasRoom != nil && !l.opts.HasRoom(dir) {
+	if l.opts.HasDiskSpace != nil && !l.opts.HasDiskSpace(dir) {
 		return false, cmp.Or(l.saveCursorIfNeeded(maxUnsavedEvents), errNoRoom)
 	}
 	if l.current.Next < endSeq {

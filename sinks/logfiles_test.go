@@ -30,7 +30,7 @@ func TestLogAndCursorFileModes(t *testing.T) {
 	n.add(claimedEvent("old"))
 	drain(t, l)
 	for path, want := range map[string]os.FileMode{
-		n.dir + "/a.log": 0o640, n.dir + "/old.log": 0o640, n.dir: os.ModeDir | 0o750, l.opts.Cursor: 0o600,
+		n.dir + "/a.log": 0o640, n.dir + "/old.log": 0o640, n.dir: os.ModeDir | 0o750, l.opts.CursorPath: 0o600,
 	} {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -122,14 +122,14 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		text := strings.Repeat("0123456789\n", size/10)
 		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrOutputPending
 		result := model.Event{
-			Type:    model.EventMachineResult,
-			Job:     "a",
-			Run:     "a_1",
-			Machine: "m",
-			Ref:     ref,
-			State:   "ok",
-			Millis:  baseMillis,
-			Stored:  uint64(len(text)),
+			Type:        model.EventMachineResult,
+			Job:         "a",
+			Run:         "a_1",
+			Machine:     "m",
+			Ref:         ref,
+			State:       "ok",
+			Millis:      baseMillis,
+			StoredBytes: uint64(len(text)),
 		}
 		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
@@ -189,16 +189,16 @@ func TestNamedPipeDoesNotBlockOtherLogs(t *testing.T) {
 
 func TestLogFilesHandleBadCursor(t *testing.T) {
 	n, l := setUpLogFiles(t)
-	if err := os.WriteFile(l.opts.Cursor, []byte("{\"next\": 12"), 0o600); err != nil {
+	if err := os.WriteFile(l.opts.CursorPath, []byte("{\"next\": 12"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n.add(claimedEvent("a"))
 	drain(t, l)
 	assertLog(t, n, "a", startLine("a"))
-	if err := os.Remove(l.opts.Cursor); err != nil {
+	if err := os.Remove(l.opts.CursorPath); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(l.opts.Cursor, 0o755); err != nil { // an unreadable cursor is not a missing cursor
+	if err := os.Mkdir(l.opts.CursorPath, 0o755); err != nil { // an unreadable cursor is not a missing cursor
 		t.Fatal(err)
 	}
 	if _, err := n.newLogFiles().processNewEvents(t.Context()); err == nil {
@@ -310,12 +310,12 @@ type cancelingOutputs struct {
 	cancel    func()
 }
 
-func (e *cancelingOutputs) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
+func (e *cancelingOutputs) ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error) {
 	e.readsLeft--
 	if e.readsLeft == 0 {
 		e.cancel()
 	}
-	return e.fakeNode.Output(ref, off, p)
+	return e.fakeNode.ReadOutput(ref, off, p)
 }
 
 func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
@@ -335,7 +335,7 @@ func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 func TestPausedLogFilesCatchUp(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	hasRoom := true
-	l.opts.HasRoom = func(string) bool { return hasRoom }
+	l.opts.HasDiskSpace = func(string) bool { return hasRoom }
 	n.add(claimedEvent("a"))
 	drain(t, l)
 
@@ -355,9 +355,9 @@ func TestChangedCursorSkipsNoEvents(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	n.add(claimedEvent("a"))
 	drain(t, l)
-	text, err := os.ReadFile(l.opts.Cursor)
+	text, err := os.ReadFile(l.opts.CursorPath)
 	changed := strings.Replace(string(text), `"next":`, `"next":9`, 1)
-	if err := errors.Join(err, os.WriteFile(l.opts.Cursor, []byte(changed), 0o600)); err != nil {
+	if err := errors.Join(err, os.WriteFile(l.opts.CursorPath, []byte(changed), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 

@@ -13,7 +13,7 @@ import (
 // omitted because of the job's output limit, or deleted later to free space. A placeholder line marks each gap.
 //
 // More output may arrive after an event. So the event records how many bytes had been stored (Stored) and omitted
-// (LeftOut) at its time, and the record shows only that much.
+// (LeftOutBytes) at its time, and the record shows only that much.
 
 // Renderer formats the records of job log files, one record at a time. It is not safe for concurrent use.
 type Renderer struct {
@@ -40,7 +40,7 @@ func NewRenderer(o OutputStore) *Renderer {
 // writeOutput writes a command's output as it was at the time of event e, and reports whether there was any. If the
 // output can't be read, it writes a note in brackets instead.
 func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *model.Event) (hasOutput bool, err error) {
-	if e.Stored == 0 && e.LeftOut == 0 {
+	if e.StoredBytes == 0 && e.LeftOutBytes == 0 {
 		return false, nil
 	}
 
@@ -55,16 +55,16 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *model.Event)
 
 	// Deleted output is always the first gap, and is marked as Dropped. If that gap is larger than all that was missing
 	// at the time of the event, the deletion came later. Then write only a placeholder, with the size at that time.
-	wasDeletedLater := len(gaps) > 0 && gaps[0].Dropped && gaps[0].Bytes > e.LeftOut
+	wasDeletedLater := len(gaps) > 0 && gaps[0].Dropped && gaps[0].Bytes > e.LeftOutBytes
 	if wasDeletedLater {
 		deleted := gaps[0]
-		deleted.Bytes = e.Stored + e.LeftOut
+		deleted.Bytes = e.StoredBytes + e.LeftOutBytes
 		return true, r.write([]byte(deleted.Placeholder()))
 	}
 
-	gaps = outputGapsAtEventTime(gaps, e.LeftOut)
+	gaps = outputGapsAtEventTime(gaps, e.LeftOutBytes)
 	if err == nil {
-		err = r.writeFilteredOutput(gaps, int64(e.Stored))
+		err = r.writeFilteredOutput(gaps, int64(e.StoredBytes))
 	}
 	if err != nil {
 		followsOutput := r.filter.offset > 0 || len(gaps) > 0
@@ -156,7 +156,7 @@ func (r *Renderer) readOutputRange(buf []byte, start, size int64, consume func([
 			return err
 		}
 		p := buf[:min(int64(len(buf)), end-off)]
-		n, err := r.outputs.Output(r.ref, off, p)
+		n, err := r.outputs.ReadOutput(r.ref, off, p)
 		off += int64(n)
 		if consumeErr := consume(p[:n]); consumeErr != nil {
 			return consumeErr

@@ -16,7 +16,7 @@ import (
 // Destination, such as a search server or a notification channel. Its "cursor" holds its position in the feed and its
 // current delivery problem. The cursor is replicated from time to time, so that the next leader can resume from it.
 //
-// If Reader.Every is set, the Reader "coalesces": it collects events for a while and delivers them together.
+// If Reader.MinInterval is set, the Reader "coalesces": it collects events for a while and delivers them together.
 
 // Intervals and limits of a Reader.
 const (
@@ -38,9 +38,9 @@ const (
 	maxReadBytes = 4 << 20
 )
 
-// Intervals and limits of a Reader that coalesces events because Reader.Every is set.
+// Intervals and limits of a Reader that coalesces events because Reader.MinInterval is set.
 const (
-	// maxCoalescedEvents limits the number of events in one delivery when Reader.Every is set. Other Readers use
+	// maxCoalescedEvents limits the number of events in one delivery when Reader.MinInterval is set. Other Readers use
 	// maxReadEvents.
 	maxCoalescedEvents = 10_000
 	// coalesceDelay is how long an idle Reader waits for more events after one arrives, so that it can deliver them
@@ -52,44 +52,46 @@ const (
 
 // CursorStore stores each Reader's cursor in the replicated state.
 type CursorStore interface {
-	// Mark loads the named reader's saved position in the event feed. In the result, Next is the sequence number of the
+	// Load loads the named reader's saved position in the event feed. In the result, Next is the sequence number of the
 	// first event to deliver, or 0 if no position has been saved yet.
-	Mark(name string) model.FeedReader
-	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
-	// will have.
-	Begin() uint64
-	// Move saves a reader's cursor.
-	Move(ctx context.Context, r model.FeedReader) error
+	Load(name string) model.FeedReader
+	// NextEventSeq returns the sequence number at which a new reader starts. This is the number that the feed's next
+	// event will have.
+	NextEventSeq() uint64
+	// Save saves a reader's cursor.
+	Save(ctx context.Context, r model.FeedReader) error
 }
 
 // Destination receives events from a Reader.
 type Destination interface {
 	// Wants reports whether the event should be delivered to this destination.
 	Wants(e *model.Event) bool
-	// Bring delivers events. It retries until each event is delivered or permanently rejected, and returns an error
+	// Deliver delivers events. It retries until each event is delivered or permanently rejected, and returns an error
 	// only if ctx is done.
-	Bring(ctx context.Context, events []Record, reporter StatusReporter) error
-	// Keep does the background work that is due, such as retries, and returns the status of the remaining work. The
-	// Reader calls it between deliveries, and after the delay that the previous call requested.
-	Keep(ctx context.Context, reporter StatusReporter) WorkStatus
+	Deliver(ctx context.Context, events []Record, reporter StatusReporter) error
+	// DoDueWork does the background work that is due, such as retries, and returns the status of the remaining work.
+	// The Reader calls it between deliveries, and after the delay that the previous call requested.
+	DoDueWork(ctx context.Context, reporter StatusReporter) WorkStatus
 }
 
 // WorkStatus describes the work that a Destination still has pending.
 type WorkStatus struct {
-	// Again is the delay until Keep should be called again. If it is 0, Keep is called after the next event.
-	Again time.Duration
-	// Oldest is the sequence number of the oldest pending event, or 0 if there is none. The next leader resumes there.
-	Oldest uint64
-	// Problem describes a current problem that does not block the delivery of other events.
-	Problem string
+	// NextDelay is the delay until DoDueWork should be called again. If it is 0, DoDueWork is called after the next
+	// event.
+	NextDelay time.Duration
+	// OldestPendingSeq is the sequence number of the oldest pending event, or 0 if there is none. The next leader
+	// resumes there.
+	OldestPendingSeq uint64
+	// Warning describes a current problem that does not block the delivery of other events.
+	Warning string
 }
 
 // StatusReporter holds the callbacks through which a Destination reports delivery problems to operators.
 type StatusReporter struct {
-	// Problem reports a problem that blocks all deliveries.
-	Problem func(text string)
-	// Refused reports an event that the destination has permanently rejected, and the reason.
-	Refused func(event uint64, text string)
+	// OnBlocked reports a problem that blocks all deliveries.
+	OnBlocked func(text string)
+	// OnRejected reports an event that the destination has permanently rejected, and the reason.
+	OnRejected func(event uint64, text string)
 }
 
 // Reader delivers the events of the change feed to a Destination while this node is the leader. Events are delivered in
@@ -99,14 +101,14 @@ type Reader struct {
 	// Name identifies the reader's cursor in the replicated state.
 	Name string
 	Feed RecordFeed
-	// Marks loads and saves the reader's cursor.
-	Marks CursorStore
-	// Place is the destination that receives the events.
-	Place Destination
-	Log   *slog.Logger
-	// Every is the minimum time between two deliveries. Events that arrive in the meantime are delivered together. If
-	// it is 0, events are delivered as they arrive.
-	Every time.Duration
+	// Cursors loads and saves the reader's cursor.
+	Cursors CursorStore
+	// Destination is the destination that receives the events.
+	Destination Destination
+	Log         *slog.Logger
+	// MinInterval is the minimum time between two deliveries. Events that arrive in the meantime are delivered
+	// together. If it is 0, events are delivered as they arrive.
+	MinInterval time.Duration
 
 	cursor           model.FeedReader // the current position and delivery problem
 	saved            model.FeedReader // the cursor as it was last saved
@@ -131,7 +133,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		return nil //nolint:nilerr // ctx has ended
 	}
 	for ctx.Err() == nil {
-		round := readerRound{feedMoved: r.Feed.Moved()}
+		round := readerRound{feedMoved: r.Feed.Changed()}
 		events, next, dropped, err := r.readWantedEvents()
 		if err != nil {
 			r.reportProblem(ctx, "the change feed can't be read: "+err.Error())
@@ -145,7 +147,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 
 		if len(events) > 0 {
-			if err := r.Place.Bring(ctx, events, r.newReporter(ctx)); err != nil {
+			if err := r.Destination.Deliver(ctx, events, r.newReporter(ctx)); err != nil {
 				return nil //nolint:nilerr // ctx has ended
 			}
 			round.delivered = true
@@ -156,7 +158,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		round.advanced = next > r.cursor.Next
 		r.cursor.Next = next
 
-		if r.Every > 0 {
+		if r.MinInterval > 0 {
 			r.finishCoalescingRound(ctx, round)
 		} else {
 			r.finishRound(ctx, round)
@@ -198,7 +200,7 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 
 	switch {
 	case round.delivered:
-		sleep.For(ctx, r.Every)
+		sleep.For(ctx, r.MinInterval)
 	case !round.advanced:
 		// The feed has no more events. Wait for the next one, and then let a few more arrive.
 		waitForWakeOrTimeout(ctx, round.feedMoved, round.workDelay)
@@ -212,37 +214,37 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 // delay is the time until more work is due. resolved is true if the destination has just cleared its backlog or
 // recovered from a problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
-	status := r.Place.Keep(ctx, r.newReporter(ctx))
+	status := r.Destination.DoDueWork(ctx, r.newReporter(ctx))
 	if ctx.Err() != nil {
 		return 0, false
 	}
 
-	backlogCleared := r.oldestPending != 0 && status.Oldest == 0
-	workerRecovered := r.hasWorkerProblem && status.Problem == ""
-	r.oldestPending = status.Oldest
-	r.hasWorkerProblem = status.Problem != ""
+	backlogCleared := r.oldestPending != 0 && status.OldestPendingSeq == 0
+	workerRecovered := r.hasWorkerProblem && status.Warning == ""
+	r.oldestPending = status.OldestPendingSeq
+	r.hasWorkerProblem = status.Warning != ""
 
 	// Clear the cursor's problem only with evidence: a delivery has succeeded, or the worker has recovered.
 	switch {
 	case r.hasWorkerProblem:
-		if status.Problem != r.cursor.Problem {
-			r.reportProblem(ctx, status.Problem)
+		if status.Warning != r.cursor.StallReason {
+			r.reportProblem(ctx, status.Warning)
 		}
-	case r.cursor.Problem != "" && (delivered || workerRecovered):
-		r.cursor.Problem, r.cursor.Since = "", 0
+	case r.cursor.StallReason != "" && (delivered || workerRecovered):
+		r.cursor.StallReason, r.cursor.StalledMillis = "", 0
 		r.Log.Info("event delivery resumed", "reader", r.Name)
 	}
-	return status.Again, backlogCleared || workerRecovered
+	return status.NextDelay, backlogCleared || workerRecovered
 }
 
 func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 	return StatusReporter{
-		Problem: func(text string) { r.reportProblem(ctx, text) },
-		Refused: func(event uint64, text string) {
+		OnBlocked: func(text string) { r.reportProblem(ctx, text) },
+		OnRejected: func(event uint64, text string) {
 			r.cursor.Refused++
 			r.cursor.Refusal = text
 			r.cursor.RefusedMillis = time.Now().UnixMilli()
-			r.cursor.NotTold = r.cursor.NotTold.With(event) // lists the most recently rejected events
+			r.cursor.RefusedSeqs = r.cursor.RefusedSeqs.With(event) // lists the most recently rejected events
 		},
 	}
 }
@@ -251,16 +253,16 @@ func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 func (r *Reader) initCursor(ctx context.Context) error {
 	warned := false
 	for {
-		r.cursor = r.Marks.Mark(r.Name)
+		r.cursor = r.Cursors.Load(r.Name)
 		if r.cursor.Next != 0 {
 			r.saved, r.savedAt = r.cursor, time.Now()
 			// A channel's first round tests the receiver again, so it can clear a problem of an earlier Reader.
-			r.hasWorkerProblem = r.cursor.Problem != "" && model.IsChannelReader(r.Name)
+			r.hasWorkerProblem = r.cursor.StallReason != "" && model.IsChannelReader(r.Name)
 			return nil
 		}
 
 		// Create the cursor, and load it in the next iteration.
-		err := r.Marks.Move(ctx, model.FeedReader{Name: r.Name, Next: r.Marks.Begin()})
+		err := r.Cursors.Save(ctx, model.FeedReader{Name: r.Name, Next: r.Cursors.NextEventSeq()})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -282,7 +284,7 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	scanned := 0
 	size := 0
 	maxEvents := maxReadEvents
-	if r.Every > 0 {
+	if r.MinInterval > 0 {
 		maxEvents = maxCoalescedEvents
 	}
 
@@ -296,10 +298,10 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 		scanned++
 
 		candidate = e.Event
-		if r.Place.Wants(&candidate) {
-			e.Stored = bytes.Clone(e.Stored) // the encoded event is valid only during this callback
+		if r.Destination.Wants(&candidate) {
+			e.Encoded = bytes.Clone(e.Encoded) // the encoded event is valid only during this callback
 			events = append(events, e)
-			size += len(e.Stored)
+			size += len(e.Encoded)
 		}
 		return len(events) < maxEvents && scanned < maxReadScanned && size < maxReadBytes
 	})
@@ -319,10 +321,10 @@ func (r *Reader) cursorForNextLeader() model.FeedReader {
 // replicateCursor saves the cursor on all nodes. If that fails, the only consequence is that some events may be
 // delivered twice.
 func (r *Reader) replicateCursor(ctx context.Context) {
-	r.cursor.Millis = time.Now().UnixMilli()
+	r.cursor.AdvancedMillis = time.Now().UnixMilli()
 	r.saved = r.cursorForNextLeader()
 	r.savedAt = time.Now()
-	if err := r.Marks.Move(ctx, r.saved); err != nil && ctx.Err() == nil {
+	if err := r.Cursors.Save(ctx, r.saved); err != nil && ctx.Err() == nil {
 		r.Log.Debug("failed to save the delivery cursor", "reader", r.Name, "err", err)
 	}
 }
@@ -330,15 +332,15 @@ func (r *Reader) replicateCursor(ctx context.Context) {
 // reportProblem logs a delivery problem and saves it in the replicated state, so that every node can show it. The same
 // problem is reported at most once per problemInterval.
 func (r *Reader) reportProblem(ctx context.Context, text string) {
-	recentlyReported := r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval
+	recentlyReported := r.cursor.StallReason == text && time.Since(r.savedAt) < problemInterval
 	if errors.Is(ctx.Err(), context.Canceled) || recentlyReported {
 		return
 	}
 
-	if r.cursor.Problem == "" {
-		r.cursor.Since = time.Now().UnixMilli() // when the problem began
+	if r.cursor.StallReason == "" {
+		r.cursor.StalledMillis = time.Now().UnixMilli() // when the problem began
 	}
-	r.cursor.Problem = text
+	r.cursor.StallReason = text
 	singleLine := strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text)
 	r.Log.Warn("event delivery failed", "reader", r.Name, "problem", singleLine)
 	r.replicateCursor(ctx)

@@ -18,8 +18,8 @@ type deliveryRecorder struct {
 	start time.Time
 }
 
-func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
-	if err := recorder.fakeReaderEnv.Bring(ctx, events, reporter); err != nil {
+func (recorder *deliveryRecorder) Deliver(ctx context.Context, events []Record, reporter StatusReporter) error {
+	if err := recorder.fakeReaderEnv.Deliver(ctx, events, reporter); err != nil {
 		return err
 	}
 	recorder.times = append(recorder.times, time.Since(recorder.start).Truncate(time.Second))
@@ -27,8 +27,8 @@ func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, re
 	return nil
 }
 
-// A Reader with Every set delivers the first event immediately and later events in groups. It saves its cursor after
-// each delivery.
+// A Reader with MinInterval set delivers the first event immediately and later events in groups. It saves its cursor
+// after each delivery.
 func TestReaderCoalescesEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env := &fakeReaderEnv{moved: make(chan struct{}), cursor: model.FeedReader{Name: "r", Next: 1}}
@@ -37,12 +37,12 @@ func TestReaderCoalescesEvents(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			done <- (&Reader{
-				Name:  "r",
-				Feed:  env,
-				Marks: env,
-				Place: recorder,
-				Every: 10 * time.Second,
-				Log:   slog.New(slog.DiscardHandler),
+				Name:        "r",
+				Feed:        env,
+				Cursors:     env,
+				Destination: recorder,
+				MinInterval: 10 * time.Second,
+				Log:         slog.New(slog.DiscardHandler),
 			}).Run(ctx)
 		}()
 		seq := uint64(1)

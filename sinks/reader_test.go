@@ -19,7 +19,7 @@ type fakeReaderEnv struct {
 	events        []Record
 	moved         chan struct{}
 	cursor        model.FeedReader
-	movesToReject int // simulates a node whose version is too old for Move
+	movesToReject int // simulates a node whose version is too old for Save
 
 	delivered []uint64
 	isDown    bool
@@ -47,21 +47,21 @@ func (env *fakeReaderEnv) Records(from uint64, yield func(Record) bool) error {
 	return nil
 }
 
-func (env *fakeReaderEnv) Moved() <-chan struct{} {
+func (env *fakeReaderEnv) Changed() <-chan struct{} {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	return env.moved
 }
 
-func (env *fakeReaderEnv) Mark(string) model.FeedReader {
+func (env *fakeReaderEnv) Load(string) model.FeedReader {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	return env.cursor
 }
 
-func (env *fakeReaderEnv) Begin() uint64 { return 1 }
+func (env *fakeReaderEnv) NextEventSeq() uint64 { return 1 }
 
-func (env *fakeReaderEnv) Move(_ context.Context, r model.FeedReader) error {
+func (env *fakeReaderEnv) Save(_ context.Context, r model.FeedReader) error {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	env.movesToReject--
@@ -74,9 +74,9 @@ func (env *fakeReaderEnv) Move(_ context.Context, r model.FeedReader) error {
 
 func (env *fakeReaderEnv) Wants(e *model.Event) bool { return e.Seq%10 != 0 }
 
-func (*fakeReaderEnv) Keep(context.Context, StatusReporter) WorkStatus { return WorkStatus{} }
+func (*fakeReaderEnv) DoDueWork(context.Context, StatusReporter) WorkStatus { return WorkStatus{} }
 
-func (env *fakeReaderEnv) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
+func (env *fakeReaderEnv) Deliver(ctx context.Context, events []Record, reporter StatusReporter) error {
 	for {
 		env.mu.Lock()
 		if !env.isDown {
@@ -87,7 +87,7 @@ func (env *fakeReaderEnv) Bring(ctx context.Context, events []Record, reporter S
 			return nil
 		}
 		env.mu.Unlock()
-		reporter.Problem("it is away")
+		reporter.OnBlocked("it is away")
 		select {
 		case <-time.After(time.Second):
 		case <-ctx.Done():
@@ -104,7 +104,9 @@ func (env *fakeReaderEnv) runReader(t *testing.T, d time.Duration, meanwhile fun
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {
-		done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: env, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+		done <- (&Reader{
+			Name: "r", Feed: env, Cursors: env, Destination: env, Log: slog.New(slog.DiscardHandler),
+		}).Run(ctx)
 	}()
 	meanwhile()
 	if err := <-done; err != nil {
@@ -119,7 +121,7 @@ func TestReaderResumesFromReplicatedCursor(t *testing.T) {
 		env := &fakeReaderEnv{moved: make(chan struct{}), movesToReject: 1}
 		env.runReader(t, 5*time.Minute, func() {
 			env.add(1, 2, 3)
-			time.Sleep(2 * time.Minute) // the first Move is rejected
+			time.Sleep(2 * time.Minute) // the first Save is rejected
 			env.add(10, 11)
 		})
 		if !slices.Equal(env.delivered, []uint64{1, 2, 3, 11}) || env.cursor.Next != 12 || env.cursor.Dropped != 6 {
@@ -127,12 +129,12 @@ func TestReaderResumesFromReplicatedCursor(t *testing.T) {
 		}
 		env.isDown = true
 		env.runReader(t, time.Minute, func() { env.add(12) })
-		if env.cursor.Problem != "it is away" || env.cursor.Since == 0 || env.cursor.Next != 12 {
+		if env.cursor.StallReason != "it is away" || env.cursor.StalledMillis == 0 || env.cursor.Next != 12 {
 			t.Errorf("cursor during the outage = %+v, want Next 12 and the problem recorded", env.cursor)
 		}
 		env.isDown = false
 		env.runReader(t, time.Minute, func() { env.add(13) })
-		if !slices.Equal(env.delivered[4:], []uint64{12, 13}) || env.cursor.Next != 14 || env.cursor.Problem != "" {
+		if !slices.Equal(env.delivered[4:], []uint64{12, 13}) || env.cursor.Next != 14 || env.cursor.StallReason != "" {
 			t.Errorf("the next leader delivered %v, cursor = %+v, want [12 13], Next 14, no problem",
 				env.delivered[4:], env.cursor)
 		}
@@ -145,9 +147,9 @@ type postponingDestination struct {
 	until time.Time
 }
 
-func (d *postponingDestination) Keep(context.Context, StatusReporter) WorkStatus {
+func (d *postponingDestination) DoDueWork(context.Context, StatusReporter) WorkStatus {
 	if wait := time.Until(d.until); wait > 0 {
-		return WorkStatus{Again: wait, Oldest: 2, Problem: "2 waits"}
+		return WorkStatus{NextDelay: wait, OldestPendingSeq: 2, Warning: "2 waits"}
 	}
 	return WorkStatus{}
 }
@@ -164,23 +166,23 @@ func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 			go func() {
 				destination := &postponingDestination{env, time.Now().Add(time.Hour)}
 				done <- (&Reader{
-					Name:  "r",
-					Feed:  env,
-					Marks: env,
-					Place: destination,
-					Every: every,
-					Log:   slog.New(slog.DiscardHandler),
+					Name:        "r",
+					Feed:        env,
+					Cursors:     env,
+					Destination: destination,
+					MinInterval: every,
+					Log:         slog.New(slog.DiscardHandler),
 				}).Run(ctx)
 			}()
 			time.Sleep(10 * time.Minute)
 			env.add(4)
 			time.Sleep(10 * time.Minute)
-			if cursor := env.Mark("r"); cursor.Next != 2 || cursor.Problem != "2 waits" ||
+			if cursor := env.Load("r"); cursor.Next != 2 || cursor.StallReason != "2 waits" ||
 				!slices.Equal(env.delivered, []uint64{1, 2, 3, 4}) {
 				t.Errorf("delivered %v, cursor = %+v, want [1 2 3 4] and the cursor held at 2", env.delivered, cursor)
 			}
 			time.Sleep(time.Hour)
-			if cursor := env.Mark("r"); cursor.Next != 5 || cursor.Problem != "" || cursor.Since != 0 {
+			if cursor := env.Load("r"); cursor.Next != 5 || cursor.StallReason != "" || cursor.StalledMillis != 0 {
 				t.Errorf("final cursor = %+v, want Next 5 and no problem", cursor)
 			}
 			cancel()

@@ -51,7 +51,7 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 		1: "hello\nworld\n", 2: "no newline", 3: "10%\r50%\r100%\r\ndone\r\n", 4: "part", 5: "\xff\x00\xfe\n",
 	}
 	secondResult := result(1, model.OK, 0, "")
-	secondResult.Again = true
+	secondResult.IsLateResult = true
 	tests := []struct {
 		name  string // the record's name in the Python Saltpeter, if it has one
 		event model.Event

@@ -25,16 +25,16 @@ type EventFeed interface {
 	Events(from uint64, yield func(model.Event) bool) error
 	// Bounds returns the sequence number of the oldest event in the feed, and the number that the next event will have.
 	Bounds() (first, next uint64)
-	// Moved returns a channel that is closed when events may have been added since the call.
-	Moved() <-chan struct{}
+	// Changed returns a channel that is closed when events may have been added since the call.
+	Changed() <-chan struct{}
 }
 
 // OutputStore gives access to the stored output of commands. Its methods can fail with ErrOutputGone, ErrOutputPending
 // or a disk error.
 type OutputStore interface {
-	// Output reads a target's output into p, starting at offset off, like io.ReaderAt. It returns io.EOF at the end of
-	// the output. A target that exists but never stored any output counts as empty.
-	Output(ref model.TargetRef, off int64, p []byte) (int, error)
+	// ReadOutput reads a target's output into p, starting at offset off, like io.ReaderAt. It returns io.EOF at the end
+	// of the output. A target that exists but never stored any output counts as empty.
+	ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error)
 	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
 	Gaps(ref model.TargetRef) ([]model.OutputGap, error)
 }
@@ -42,7 +42,7 @@ type OutputStore interface {
 // Record is an event from the change feed, together with its encoded bytes. Those bytes are the same on every node.
 type Record struct {
 	model.Event
-	Stored []byte
+	Encoded []byte
 }
 
 // ID returns an identifier for the event that is the same on every node and in every delivery.
@@ -51,7 +51,7 @@ func (r *Record) ID(cluster string) string {
 	h := sha256.New()
 	h.Write([]byte(cluster))
 	h.Write([]byte{0}) // separates the two parts
-	h.Write(r.Stored)
+	h.Write(r.Encoded)
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
 }
 
@@ -60,8 +60,8 @@ type RecordFeed interface {
 	// Records calls yield for each event in order, until yield returns false. The from argument is the sequence number
 	// of the first event. If that event was dropped, Records starts at the oldest remaining one.
 	//
-	// Record.Stored is valid only during the call to yield.
+	// Record.Encoded is valid only during the call to yield.
 	Records(from uint64, yield func(Record) bool) error
-	// Moved returns a channel that is closed when new events may be available.
-	Moved() <-chan struct{}
+	// Changed returns a channel that is closed when new events may be available.
+	Changed() <-chan struct{}
 }

@@ -26,7 +26,7 @@ type formAction func(ctx context.Context, pageReq *server.PageRequest, r *http.R
 // to the resulting page. Actions are idempotent, so a form may be submitted twice.
 //
 // If errorPage is given, a rejected form is shown again on that page, with the error.
-func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageBuilder) http.HandlerFunc {
+func (u *UI) formHandler(need server.Permission, action formAction, errorPage ...pageBuilder) http.HandlerFunc {
 	return u.requirePermission(need, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		if err := r.ParseForm(); err != nil {
@@ -51,12 +51,12 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 
 // rejectedForm holds the values of a form that the API rejected, and the reason for the rejection.
 type rejectedForm struct {
-	api.Problem
+	api.ErrorBody
 	Form url.Values
 }
 
 // Message returns the reason for the rejection and its hint, as sentences.
-func (r *rejectedForm) Message() string { return describeProblem(r.Problem) }
+func (r *rejectedForm) Message() string { return describeProblem(r.ErrorBody) }
 
 // SubmittedValue returns the value of a field of the rejected form, or "" if no form was rejected.
 func (p *page) SubmittedValue(field string) string {
@@ -72,7 +72,7 @@ func (u *UI) renderRejectedForm(
 	w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, rejectErr error,
 ) error {
 	p := newPage(r, pageReq)
-	p.Rejected = &rejectedForm{api.NewProblem(rejectErr), r.PostForm}
+	p.Rejected = &rejectedForm{api.NewErrorBody(rejectErr), r.PostForm}
 	v, err := p.renderUncached(build)
 	if err != nil || v.status != http.StatusOK {
 		return rejectErr
@@ -118,12 +118,12 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	}
 
 	id, err := startNowOrLater(ctx, pageReq, r, model.StartRequest{
-		Job:        job,
-		Key:        idempotencyKey(pageReq, r, job),
-		Note:       r.PostFormValue("note"),
-		Machines:   machines,
-		Parent:     parent,
-		Parameters: parseJobParameters(r.PostForm),
+		Job:            job,
+		IdempotencyKey: idempotencyKey(pageReq, r, job),
+		Note:           r.PostFormValue("note"),
+		Machines:       machines,
+		Parent:         parent,
+		Parameters:     parseJobParameters(r.PostForm),
 	})
 	if err != nil {
 		return "", err

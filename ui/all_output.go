@@ -67,7 +67,7 @@ func buildAllOutputPage(ctx context.Context, p *page) (string, any, error) {
 			shown.Output, err = groupWindow.renderEnd(ctx, stored, stored.Size(), newLineNumberer(shown.URL))
 		}
 		if err != nil {
-			shown.Output = &renderedOutput{UnavailableReason: api.NewProblem(err).Detail}
+			shown.Output = &renderedOutput{UnavailableReason: api.NewErrorBody(err).Detail}
 		}
 		data.Groups = append(data.Groups, shown)
 	}

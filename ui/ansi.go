@@ -39,7 +39,7 @@ const maxEscapeLen = 512
 func (a *ansiRenderer) renderWithGaps(
 	b *bytes.Buffer, text []byte, offset int64, gaps []model.OutputGap, isLastChunk bool,
 ) (consumed int) {
-	parts := api.Stretches(text, offset, gaps, isLastChunk) // the text, split at each gap
+	parts := api.SplitAtGaps(text, offset, gaps, isLastChunk) // the text, split at each gap
 	for i, part := range parts {
 		followsGap := i > 0
 		precedesGap := i < len(parts)-1

@@ -92,7 +92,7 @@ func BenchmarkPageOfLargeRun(b *testing.B) {
 
 func addSuccessfulRun(b *testing.B, store *apptest.Store, machines []string) (id string) {
 	b.Helper()
-	request := model.StartRequest{Job: "j", Key: fmt.Sprint(rand.Uint64())}
+	request := model.StartRequest{Job: "j", IdempotencyKey: fmt.Sprint(rand.Uint64())}
 	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines})
 	store.MustApply(&fsm.ExecuteBatch{Run: num})

@@ -77,7 +77,7 @@ func (p *page) clusterHeadline(c *clusterData) string {
 		prefix = "Healthy: "
 	}
 	switch {
-	case c.Forming != "": // holds the reason why the node is not a member
+	case c.NotMemberReason != "": // holds the reason why the node is not a member
 		return "This node is not part of a cluster"
 	case c.Leader == "":
 		return "There is no leader"
@@ -104,10 +104,10 @@ func (p *page) SignedMillis(millis *int64) string {
 
 // LeaderSince returns the time when the current leader took over, or 0 if that is unknown.
 func (p *page) LeaderSince(c *clusterData) api.Time {
-	if c.LedMillis == nil {
+	if c.LeaderTenureMillis == nil {
 		return 0
 	}
-	return p.Frame.Now - api.Time(*c.LedMillis) // LedMillis is how long the node has been the leader
+	return p.Frame.Now - api.Time(*c.LeaderTenureMillis) // LeaderTenureMillis is how long the node has been the leader
 }
 
 func transferLeadership(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {

@@ -20,7 +20,7 @@ import (
 // downNodes returns the names of the cluster members that no longer respond.
 func downNodes(members []api.Member) (names []string) {
 	for _, m := range members {
-		if m.Seen == "gone" {
+		if m.GossipState == "gone" {
 			names = append(names, m.Name)
 		}
 	}
@@ -82,7 +82,7 @@ func clusterStateFingerprint(frame *api.Frame) string {
 		state.Add("failed", "load")
 	}
 	for _, m := range frame.Members {
-		if m.Stuck != "" {
+		if m.UnfitReason != "" {
 			state.Add("stuck", m.Name)
 		}
 	}

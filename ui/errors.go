@@ -15,7 +15,7 @@ import (
 // requirePermission returns a handler that calls handle only if the user has the given permission. If the user lacks
 // it, or if handle fails, the handler responds with the error.
 func (u *UI) requirePermission(
-	need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
+	need server.Permission, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		pageReq, err := u.apiServer.AuthorizePage(w, r, u.origin, need)
@@ -30,7 +30,7 @@ func (u *UI) requirePermission(
 
 // sendError responds with an error page. If the user only needs to sign in, it redirects to the sign-in page instead.
 func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
-	problem := api.NewProblem(err)
+	problem := api.NewErrorBody(err)
 	problem.RequestID = w.Header().Get("X-Request-Id")
 	isNavigation := r.Method == http.MethodGet && !isJavaScriptRequest(r)
 	if problem.Code == model.CodeUnauthenticated && isNavigation {
@@ -63,11 +63,11 @@ func (u *UI) sendStandalonePage(
 	u.writeHTML(w, status, sanitizeControlChars(html.Bytes()))
 }
 
-// ProblemPage returns a function that sends an HTML error page. The API server calls it when it rejects a browser's
+// ErrorPage returns a function that sends an HTML error page. The API server calls it when it rejects a browser's
 // request itself, for example after a failed sign-in.
-func ProblemPage(log *slog.Logger) func(http.ResponseWriter, *http.Request, api.Problem) {
+func ErrorPage(log *slog.Logger) func(http.ResponseWriter, *http.Request, api.ErrorBody) {
 	u := &UI{log: log}
-	return func(w http.ResponseWriter, r *http.Request, problem api.Problem) {
+	return func(w http.ResponseWriter, r *http.Request, problem api.ErrorBody) {
 		send := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			u.sendStandalonePage(w, r, problem.Status, problem.Title, "problem", problem)
 		})
@@ -76,7 +76,7 @@ func ProblemPage(log *slog.Logger) func(http.ResponseWriter, *http.Request, api.
 }
 
 // describeProblem returns the detail of an API error and its hint, as sentences.
-func describeProblem(problem api.Problem) string {
+func describeProblem(problem api.ErrorBody) string {
 	message := capitalize(problem.Detail) + "."
 	if problem.Hint != "" {
 		message += " " + capitalize(problem.Hint) + "."

@@ -120,7 +120,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/resources", "No resources")
 	holder := f.addRun("backup_databases", f.ago(time.Minute), "s")
 	run := f.addRun("rotate_certs", f.ago(time.Minute), "ww")
-	f.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Most: 1}} })
+	f.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Slots: 1}} })
 	f.BlockOnResource(run, holder, "oracle")
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (2nd in line)</a>`,
@@ -145,7 +145,7 @@ func TestJobPageDescribesSettings(t *testing.T) {
 		j.Schedule.Hour, j.Schedule.Except = "3", "holidays(25 dec),2026-12-24"
 		j.AfterAll = []string{"rotate_certs", "backup_databases"}
 		j.AfterFailure = "rotate_certs"
-		j.Queue = model.QueueReplace
+		j.OverlapAction = model.QueueReplace
 		j.StartWithin = time.Hour
 		j.Uses = []string{"oracle"}
 		j.Limits = model.Limits{
@@ -193,7 +193,9 @@ func TestPagesShowExecRuns(t *testing.T) {
 		Targets: []string{"m[12]"}, TargetType: "glob", User: "nobody", Cwd: "/srv/<a>",
 		Env: map[string]string{"TOKEN": "hunter2"},
 	}
-	req := model.StartRequest{Job: model.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}}
+	req := model.StartRequest{
+		Job: model.ExecJob, IdempotencyKey: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"},
+	}
 	r, err := f.Exec(t.Context(), model.Actor{Name: "mira"}, job, req)
 	if err != nil {
 		t.Fatal(err)

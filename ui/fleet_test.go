@@ -38,10 +38,10 @@ func newSampleFleet() *fakeFleet {
 		}
 	})
 	f.SetReaders(
-		model.FeedReader{Name: model.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
+		model.FeedReader{Name: model.ReaderOfChannel("chat"), StallReason: "chat.example.org answers 500: <b>"},
 		model.FeedReader{
-			Name:    model.ReaderHeartbeat,
-			Problem: model.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
+			Name:        model.ReaderHeartbeat,
+			StallReason: model.StallReasons{"backup_databases": "hc-ping.com answers: not found"}.String(),
 		},
 	)
 	f.SetAlerts([]model.JobAlert{
@@ -58,8 +58,8 @@ func (f *fakeFleet) now() time.Time { return f.Now().Add(f.clockOffset) }
 
 func (f *fakeFleet) ago(d time.Duration) time.Time { return f.Now().Add(-d) }
 
-func (f *fakeFleet) Contact() summary.LeaderContact {
-	c := f.Node.Contact()
+func (f *fakeFleet) LastLeaderContact() summary.LeaderContact {
+	c := f.Node.LastLeaderContact()
 	c.Age += f.leaderSilence
 	return c
 }
@@ -144,12 +144,12 @@ type (
 func (m fakeMembers) Cluster(ctx context.Context) (api.Cluster, error) {
 	ledMillis, lag := int64(7*3600_000), int64(1)
 	c := api.Cluster{
-		Leader:    m.f.Status(ctx).Leader,
-		Healthy:   true,
-		CanLose:   1,
-		Voters:    3,
-		LedMillis: &ledMillis,
-		Schedules: &api.Schedules{LagMillis: &lag},
+		Leader:             m.f.Status(ctx).Leader,
+		Healthy:            true,
+		CanLose:            1,
+		Voters:             3,
+		LeaderTenureMillis: &ledMillis,
+		Schedules:          &api.Schedules{LagMillis: &lag},
 	}
 	for i, state := range []string{"leader", "follower", "unreachable"} {
 		c.Members = append(c.Members, api.ClusterMember{
@@ -165,7 +165,7 @@ func (fakeMembers) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Level: "warn", Check: "disk", Text: "the disk is full to 91 %"}}}, nil
 }
 
-func (m fakeMembers) Transfer(_ context.Context, _ model.Actor, to string) (api.Transferred, error) {
+func (m fakeMembers) TransferLeader(_ context.Context, _ model.Actor, to string) (api.Transferred, error) {
 	m.f.transferredTo = to
 	return api.Transferred{}, nil
 }
@@ -192,12 +192,12 @@ func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	s, err := server.New(server.Config{
-		Node:        f,
-		Cluster:     fakeMembers{f: f},
-		Machines:    fakeMachines{},
-		Now:         f.now,
-		Pages:       Pages(log),
-		ProblemPage: ProblemPage(log),
+		Node:      f,
+		Cluster:   fakeMembers{f: f},
+		Machines:  fakeMachines{},
+		Now:       f.now,
+		Pages:     Pages(log),
+		ErrorPage: ErrorPage(log),
 	})
 	if err != nil {
 		t.Fatal(err)

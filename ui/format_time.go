@@ -125,7 +125,7 @@ func (p *page) DayOffText(off api.DayOff) string {
 	if day.Year() != p.now.Year() {
 		text += day.Format(" 2006")
 	}
-	reason := off.For
+	reason := off.Reason
 	if reason == "" {
 		return text
 	}

@@ -46,7 +46,7 @@ func (r *runListData) newRunHistogram(p *page, m *api.Messages) *runHistogram {
 	// A search goes back in time, and may stop early. Leave out the steps that it didn't reach, unless they have runs.
 	stoppedEarly := m.Before != 0 // runs with numbers below m.Before were not searched
 	if stoppedEarly {
-		unsearchedMillis := max(m.Reached-m.ChartFrom, 0)
+		unsearchedMillis := max(m.SearchedBackTo-m.ChartFrom, 0)
 		firstWithRuns := slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 })
 		h.skippedSteps = min(int(unsearchedMillis/step), firstWithRuns)
 	}

@@ -22,7 +22,7 @@ type jobData struct {
 	Fields        []parameterField    // parameters that a manual run may set
 	Choices       startMachineChoices // sets of machines that the Start form offers
 	Followers     []string            // jobs that wait for this job's success, directly or through others
-	Warnings      []model.Problem     // problems with the job's definition in this node's configuration files
+	Warnings      []model.Diagnostic  // problems with the job's definition in this node's configuration files
 }
 
 func buildJobPage(ctx context.Context, p *page) (string, any, error) {
@@ -114,11 +114,12 @@ func (j *jobData) LaterStarts() []api.Time {
 
 // TimeScheduleText is like ScheduleText, but omits the jobs that start j. It returns "" if only they start it.
 func (p *page) TimeScheduleText(j api.JobSummary) string {
-	// The API's released summary has the schedule's description only within Words (see summary.describeTriggers).
-	if strings.HasPrefix(j.Words, "after ") {
+	// The API's released summary has the schedule's description only within ScheduleWords (see
+	// summary.describeTriggers).
+	if strings.HasPrefix(j.ScheduleWords, "after ") {
 		return ""
 	}
-	j.Words, _, _ = strings.Cut(j.Words, ", and after ")
+	j.ScheduleWords, _, _ = strings.Cut(j.ScheduleWords, ", and after ")
 	return p.ScheduleText(&j)
 }
 

@@ -65,7 +65,7 @@ func TestNotificationsPageDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	f.Configure(func(s *model.Settings) { s.Channels = []model.Channel{{Name: "dba"}} })
 	f.AddJob("dump", func(j *model.JobStatus) { j.Unsteady = true })
 	update := model.Event{
-		Type: model.EventAlertRaised, State: "failed", Job: "dump", Report: &model.ProblemReport{Update: true},
+		Type: model.EventAlertRaised, State: "failed", Job: "dump", Report: &model.ProblemReport{HasOnlyEnded: true},
 	}
 	f.SetAlerts([]model.JobAlert{{Job: "dump", Alert: model.Alert{Kind: model.AlertFailed}}}, update)
 

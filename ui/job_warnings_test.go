@@ -10,7 +10,7 @@ import (
 func TestJobPageShowsWarningsAboutJob(t *testing.T) {
 	f := newNightlyFleet()
 	f.SetStatus(func(s *summary.NodeStatus) {
-		s.UnmergedProblems = []model.Problem{
+		s.UnmergedDiagnostics = []model.Diagnostic{
 			{File: "a.yaml", Line: 3, Level: "warning", Path: "dump.retries", Message: "<b>", Source: "hunter2"},
 			{File: "b.yaml", Line: 3, Level: "warning", Path: "dumper.retries", Message: "is not a key"},
 		}

@@ -130,7 +130,7 @@ var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 // ScheduleText describes the job's schedule in words. If the description has a time of day, it includes the job's time
 // zone.
 func (p *page) ScheduleText(j *api.JobSummary) string {
-	text := j.Words // the schedule in English
+	text := j.ScheduleWords // the schedule in English
 	if text == "" {
 		return j.Expr
 	}
@@ -152,10 +152,10 @@ func (p *page) ScheduleText(j *api.JobSummary) string {
 
 // ShortScheduleText is like ScheduleText, but omits the time zone if it is the user's own.
 func (p *page) ShortScheduleText(j *api.JobSummary) string {
-	if j.Timezone != p.zone.String() || j.Words == "" {
+	if j.Timezone != p.zone.String() || j.ScheduleWords == "" {
 		return p.ScheduleText(j)
 	}
-	return strings.Replace(j.Words, " ("+j.Timezone+")", "", 1)
+	return strings.Replace(j.ScheduleWords, " ("+j.Timezone+")", "", 1)
 }
 
 // JobState returns the state to display for a job: "running", "paused", or the outcome of its last run.

@@ -141,7 +141,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		}
 		numbers := newLineNumberer(buildURL("", "machine", machine))
 		resume := func(ctx context.Context) error { return numbers.resumeAt(ctx, stored, offset) }
-		if s.pageReq.InTurn(r.Context(), resume) != nil {
+		if s.pageReq.LimitRead(r.Context(), resume) != nil {
 			continue
 		}
 		s.outputs = append(s.outputs, &streamedMachineOutput{
@@ -173,7 +173,7 @@ func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
 // bufferOutputChunk reads the next chunk of a machine's output and appends it to s.buf. It returns false if the read
 // fails.
 func (s *liveStream) bufferOutputChunk(out *streamedMachineOutput) bool {
-	out.changed = out.stored.More() // subscribe before reading, so that no change is missed
+	out.changed = out.stored.Changed() // subscribe before reading, so that no change is missed
 	isFinal := out.stored.Final()
 	unsent := max(out.stored.Size()-out.offset, 0)
 	text := make([]byte, min(unsent, maxOutputChunk))

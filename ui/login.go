@@ -13,11 +13,11 @@ import (
 
 // loginData is the template data of the sign-in page.
 type loginData struct {
-	BackURL   string       // page to return to after signing in
-	Problem   *api.Problem // why signing in failed, or nil
-	SecureURL string       // the sign-in page with TLS; if it is set, this page must not ask for a token
-	SSOURL    string       // starts single sign-on; empty if that is not configured
-	Who       *api.Who     // the current user, or nil if the visitor has no role
+	BackURL   string         // page to return to after signing in
+	Problem   *api.ErrorBody // why signing in failed, or nil
+	SecureURL string         // the sign-in page with TLS; if it is set, this page must not ask for a token
+	SSOURL    string         // starts single sign-on; empty if that is not configured
+	Who       *api.Who       // the current user, or nil if the visitor has no role
 }
 
 // ssoPathPrefix is the URL prefix for single sign-on. The API serves these URLs, even though they begin with /ui/.
@@ -34,7 +34,7 @@ func (u *UI) ssoURL(ctx context.Context, returnURL string) string {
 }
 
 func (u *UI) secureLoginURL(w http.ResponseWriter, r *http.Request, back string) string {
-	base := u.apiServer.SignInElsewhere(w, r, u.origin)
+	base := u.apiServer.SecureSignInURL(w, r, u.origin)
 	if base == "" {
 		return ""
 	}
@@ -70,7 +70,7 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 			"that is not a token: a token begins with sp_ and has 51 characters")
 	}
 	if err != nil {
-		problem := api.NewProblem(err)
+		problem := api.NewErrorBody(err)
 		data := &loginData{BackURL: back, Problem: &problem, SecureURL: secureURL, SSOURL: u.ssoURL(r.Context(), back)}
 		u.sendStandalonePage(w, r, problem.Status, "Sign in", "login", data)
 		return

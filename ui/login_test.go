@@ -30,7 +30,7 @@ func TestPagesTakeTokenOnlyOverPrivateChannel(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			f := newSampleFleet()
 			_, secret, _ := strings.Cut(f.createToken(t, model.RoleViewer), " ")
-			f.Configure(func(s *model.Settings) { s.Written = []byte(test.settings) })
+			f.Configure(func(s *model.Settings) { s.AsWritten = []byte(test.settings) })
 			h := newHandler(t, f)
 			send := func(method, path, body, header string) *httptest.ResponseRecorder {
 				r := httptest.NewRequest(method, test.site+path, strings.NewReader(body))

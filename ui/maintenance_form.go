@@ -50,7 +50,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 
 	// Check the form's values.
 	if err := d.checkScope(); err != nil {
-		d.Problem = describeProblem(api.NewProblem(err))
+		d.Problem = describeProblem(api.NewErrorBody(err))
 		return d
 	}
 	if d.Scope != "all" && d.Name == "" {
@@ -61,7 +61,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	}
 	var err error
 	if d.Period, err = parseMaintenancePeriod(d.From, d.For, p.now, p.zone); err != nil {
-		d.Problem = describeProblem(api.NewProblem(err))
+		d.Problem = describeProblem(api.NewErrorBody(err))
 		return d
 	}
 
@@ -72,9 +72,9 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 		d.Impact = &impact
 	case d.Scope == "job":
 		// Omit the hint, which is written for API clients.
-		d.Problem = capitalize(api.NewProblem(err).Detail) + "."
+		d.Problem = capitalize(api.NewErrorBody(err).Detail) + "."
 	default:
-		d.Problem = describeProblem(api.NewProblem(err))
+		d.Problem = describeProblem(api.NewErrorBody(err))
 	}
 	matchesNothing := len(impact.Warnings) > 0 && impact.MachineCount+impact.Jobs == 0
 	if err != nil || matchesNothing {

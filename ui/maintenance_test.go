@@ -92,7 +92,7 @@ func TestMaintenanceButtonsRespectGroupsOfRole(t *testing.T) {
 
 func (f *fakeFleet) addMachineWindow(name string, until time.Time) {
 	f.AddWindow(model.Window{
-		Scope: model.ScopeMachine, Name: name, Pattern: model.IsPattern(name),
+		Scope: model.ScopeMachine, Name: name, IsPattern: model.IsPattern(name),
 		FromMillis: f.ago(time.Hour).UnixMilli(), UntilMillis: until.UnixMilli(),
 	})
 }

@@ -105,6 +105,6 @@ func (*page) ChannelState(c *api.Channel) string {
 // NotifiedChannels lists the channels that a notification was sent to.
 func (*page) NotifiedChannels(n *api.Notification) string {
 	const maxNames = 9
-	deliveredTo := n.Told()
+	deliveredTo := n.DeliveredTo()
 	return joinNames(deliveredTo, len(deliveredTo), maxNames)
 }

@@ -204,15 +204,15 @@ func splitJobsByMessage(problem *api.Trouble) (jobs []api.FailingJob, others []j
 func (p *page) AffectedJobsText(problem api.Trouble) string {
 	// The exact comparison can miss jobs, for example if their message contains a different number.
 	jobs, _ := splitJobsByMessage(&problem)
-	if len(jobs) != problem.Saying {
-		return formatCount(problem.Saying, "job", "jobs")
+	if len(jobs) != problem.JobsWithLine {
+		return formatCount(problem.JobsWithLine, "job", "jobs")
 	}
 	return p.JobNames(jobs)
 }
 
 // OtherMessages returns the messages of a problem's jobs that differ from its most frequent one, each only once.
 func (*page) OtherMessages(problem api.Trouble) (messages []jobMessage) {
-	if problem.Saying == len(problem.Jobs) {
+	if problem.JobsWithLine == len(problem.Jobs) {
 		return nil
 	}
 	_, others := splitJobsByMessage(&problem)
@@ -226,7 +226,7 @@ func (*page) OtherMessages(problem api.Trouble) (messages []jobMessage) {
 
 // FailingMachinesText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
 func (p *page) FailingMachinesText(j api.FailingJob) string {
-	run := *j.Last.AsStart()
+	run := *j.Last.WithStartCounts()
 	stillFailing := j.Machines
 	isFollowUp := run.Cause == model.CauseRerun || run.Cause == model.CauseCatchUp
 	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < stillFailing || run.Killed > 0
@@ -245,7 +245,7 @@ func (p *page) FailingMachinesText(j api.FailingJob) string {
 // page lacks the messages of some failed machines. It is "" if the page has all of the messages, or none.
 func (*page) IncompleteMessagesNote(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
-	withMessage := j.Read // number of machines whose message the API has read
+	withMessage := j.MachinesRead // number of machines whose message the API has read
 	if withMessage == 0 || withMessage >= failed {
 		return ""
 	}

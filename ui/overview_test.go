@@ -16,7 +16,7 @@ func (f *fakeFleet) setNodes(leader string, seen [3]string) {
 		s.Leader = leader
 		s.Members = nil
 		for i, name := range []string{"n1", "n2", "n3"} {
-			s.Members = append(s.Members, api.Member{Name: name, Voter: true, Seen: seen[i]})
+			s.Members = append(s.Members, api.Member{Name: name, Voter: true, GossipState: seen[i]})
 		}
 	})
 }
@@ -51,7 +51,7 @@ func TestOverviewCountsNoStuckNodeAsReserve(t *testing.T) {
 	f.setNodes("n1", [3]string{"alive", "alive", "alive"})
 	stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
 
-	f.SetStatus(func(s *summary.NodeStatus) { s.Members[1].Stuck = "can't connect to n3" })
+	f.SetStatus(func(s *summary.NodeStatus) { s.Members[1].UnfitReason = "can't connect to n3" })
 
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/", "The cluster can't lose a node"), "is healthy")
@@ -68,7 +68,7 @@ func TestPagesShowConfigurationErrors(t *testing.T) {
 	stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
 
 	f.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []model.Problem{{File: "db.yaml", Level: "error", Message: "unknown key"}}
+		s.Diagnostics = []model.Diagnostic{{File: "db.yaml", Level: "error", Message: "unknown key"}}
 	})
 	h := newHandler(t, f)
 	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases"} {

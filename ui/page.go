@@ -67,7 +67,7 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 // render builds and renders the page's view: the navigation bar and the content, without the surrounding HTML document.
 // The caller must have set p.state. If build fails, the view shows the error, unless the request was canceled.
 func (p *page) render(ctx context.Context, build pageBuilder) (v *renderedView, err error) {
-	err = p.pageReq.InTurn(ctx, func(ctx context.Context) (err error) {
+	err = p.pageReq.LimitRead(ctx, func(ctx context.Context) (err error) {
 		v, err = p.renderNow(ctx, build)
 		return err
 	})
@@ -86,7 +86,7 @@ func (p *page) renderNow(ctx context.Context, build pageBuilder) (*renderedView,
 		return nil, ctx.Err()
 	}
 	if err != nil {
-		problem := api.NewProblem(err)
+		problem := api.NewErrorBody(err)
 		templateName = "problem"
 		data = problem
 		status = problem.Status

@@ -57,8 +57,8 @@ func (p *page) initialParameterValue(j *jobData, name string) string {
 		return p.Rejected.Form.Get(field)
 	}
 	// After a failure, the form offers to repeat the failed run. FailedRun is only a summary, so the parameters come
-	// from LastEnd, which must be the same run.
-	lastRun := j.Job.LastEnd
+	// from DecidingRun, which must be the same run.
+	lastRun := j.Job.DecidingRun
 	lastRunFailed := j.FailedRun != nil && lastRun != nil && lastRun.ID == j.FailedRun.ID
 	if lastRunFailed {
 		if value, ok := lastRun.Parameters[name]; ok {

@@ -47,7 +47,7 @@ func (p *page) DenyReason(action string) string {
 	}
 }
 
-func permissionForAction(action string) server.Need {
+func permissionForAction(action string) server.Permission {
 	switch action {
 	case "start":
 		return server.NeedStart

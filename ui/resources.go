@@ -94,7 +94,7 @@ func describeWaitCause(job *model.Job) string {
 	causes := slices.Clone(job.Uses) // the names of the job's resources
 
 	// The job's overlap key says what happens if it is due while still running. One of two fields holds the value.
-	policy := cmp.Or(job.Overlap, job.Queue)
+	policy := cmp.Or(job.OverlapScope, job.OverlapAction)
 	if policy == "wait" || policy == "replace" {
 		causes = append(causes, "its previous run")
 	}

@@ -155,8 +155,8 @@ func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 	if someHaveCaughtUp && g.State == "unreachable" {
 		return false // some of these machines have run the job late, and would run it twice
 	}
-	jobExists := r.Detail.Job
-	hasSameOutput := g.Same
+	jobExists := r.Detail.JobExists
+	hasSameOutput := g.SimilarOutput
 	isSubset := g.Count < r.RerunMachineCount() // otherwise, the ordinary rerun does the same
 	return r.Final && jobExists && hasSameOutput && isSubset && isUnsuccessful(g.State)
 }

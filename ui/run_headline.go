@@ -143,7 +143,7 @@ type headlineMachineNames struct {
 
 // findHeadlineMachineNames picks the machines to name as examples in the run's headline. It ignores the page's filters.
 func findHeadlineMachineNames(v summary.View, r *model.Run) (examples headlineMachineNames) {
-	v.Outcomes(r.Num, func(target uint32, machine string, state model.TargetState) bool {
+	v.TargetStates(r.Num, func(target uint32, machine string, state model.TargetState) bool {
 		if target == 0 {
 			examples.first = machine
 		}

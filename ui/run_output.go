@@ -42,7 +42,7 @@ type machinePanel struct {
 // IsOutputMissing reports whether the machine's output was deleted and no new output is expected.
 func (m *machinePanel) IsOutputMissing() bool {
 	// Back is true for a lost machine that has reconnected, and may still send output.
-	return m.Dropped && m.Stored == 0 && !m.Back
+	return m.Dropped && m.OutputBytes == 0 && !m.Reconnected
 }
 
 // IsAllOutputNew reports whether a list of the new lines would only repeat the output. NewLines must be set.
@@ -71,7 +71,7 @@ func (p *page) selectMachine(ctx context.Context, data *runData, runID, requeste
 
 	panel.Dropped = data.Detail.Run.OutputDropped
 	panel.NotRestored = data.Detail.Run.OutputNotRestored
-	failedWithOutput := isUnsuccessful(panel.State) && panel.Stored > 0 // Stored counts bytes of output
+	failedWithOutput := isUnsuccessful(panel.State) && panel.OutputBytes > 0 // Stored counts bytes of output
 	if failedWithOutput {
 		// Compare the output with that of the last success. The comparison is optional, so errors are ignored.
 		lines, err := p.state.NewOutputSinceLastSuccess(ctx, runID, name)
@@ -105,7 +105,7 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	panel := &machinePanel{Machine: summary.MachineOf(&target), Run: run, RawURL: outputPath + "?format=raw"}
 	stored, err := p.state.Output(ctx, run, name)
 	if err != nil {
-		panel.Output = &renderedOutput{UnavailableReason: api.NewProblem(err).Detail}
+		panel.Output = &renderedOutput{UnavailableReason: api.NewErrorBody(err).Detail}
 		return panel, nil
 	}
 
@@ -120,7 +120,7 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	if pattern == nil {
 		return panel, render()
 	}
-	return panel, p.state.SearchWith(ctx, pattern, render)
+	return panel, p.state.LimitSearch(ctx, pattern, render)
 }
 
 // renderPanelOutput chooses and renders the panel's window. The parameters "before" and "after" are offsets, and page

@@ -83,7 +83,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	// An invalid search still shows the form, so that the user can correct it.
 	switch {
 	case model.CodeOf(err) == model.CodeInvalid:
-		problem := api.NewProblem(err)
+		problem := api.NewErrorBody(err)
 		data.Problem = describeProblem(problem)
 		data.Headline = "This search is not valid"
 		p.errorStatus = problem.Status
@@ -135,12 +135,12 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 		r.Runs = append(r.Runs, api.FoundRun{Run: run})
 	}
 
-	isLaterPage := search.Before != 0 // Before is the run number at which the previous page stopped
+	isLaterPage := search.BeforeRun != 0 // Before is the run number at which the previous page stopped
 	filtersByState := search.State != nil || search.Unsuccessful
 	if isLaterPage || filtersByState {
 		return
 	}
-	for run := range p.state.View.Unfinished {
+	for run := range p.state.View.UnfinishedRuns {
 		if !search.MatchesRun(p.state.View, run) {
 			continue
 		}
@@ -155,7 +155,7 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 // fillHeadlineAndLinks sets the headline, notes and links that surround the search results on the Runs page.
 func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search summary.Search) {
 	isEmpty := r.runCount() == 0
-	isFirstPage := search.Before == 0
+	isFirstPage := search.BeforeRun == 0
 
 	// Point out likely mistakes in the filters.
 	var notes *api.FilterNotes
@@ -171,7 +171,7 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	} else if notes != nil {
 		r.RemovedJobs = notes.RemovedJobs
 	}
-	r.HistoryFrom = api.Time(p.state.View.HistoryFrom(search.Job))
+	r.HistoryFrom = api.Time(p.state.View.HistoryStartMillis(search.Job))
 
 	if nextCursor := p.pageReq.SearchCursor(r.End); nextCursor != "" {
 		isBlank := isEmpty && notes == nil && !r.hasMissingOutput() && r.End.Unreadable == 0
@@ -218,7 +218,7 @@ func (r *runListData) headline(search summary.Search) string {
 	}
 
 	subject := formatCount(n, "run", "runs")
-	if search.Before != 0 {
+	if search.BeforeRun != 0 {
 		subject = formatCount(n, "older run", "older runs")
 	}
 	if hasOlderRuns || r.hasMissingOutput() {
@@ -245,7 +245,7 @@ func (r *runListData) emptyHeadline(search summary.Search) string {
 		return "No stored output has “" + abbreviateCommand(search.Text) + "”"
 	case r.UngroupedLineCount() > 0:
 		return "No messages to show"
-	case r.Messages != nil && search.Outcome == nil && !search.Unsuccessful:
+	case r.Messages != nil && search.TargetState == nil && !search.Unsuccessful:
 		// Without a text or these filters, the "messages" view covers only machines that failed.
 		return "No run failed on a machine"
 	default:

@@ -30,7 +30,7 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	search, err := p.pageReq.ParseSearch(query) // the form is filled in even if this fails
 	search.IgnoreCase = true
 	search.Limit = maxRunsPerPage
-	search.Lines = 1 // matching lines per run
+	search.LinesPerRun = 1 // matching lines per run
 	search.Budget = searchBudget
 	if r.HasAny("long") {
 		search.Budget = longSearchBudget

@@ -87,7 +87,7 @@ func TestJobListKeepsLastRunApartFromSchedule(t *testing.T) {
 func TestShortScheduleTextOmitsOnlyUsersZone(t *testing.T) {
 	p := &page{zone: time.FixedZone("Asia/Tokyo", 9*3600)}
 	for zone, want := range map[string]string{"Asia/Tokyo": "02:00 daily", "Asia/Dubai": "02:00 daily (Asia/Dubai)"} {
-		got := p.ShortScheduleText(&api.JobSummary{Words: "02:00 daily (" + zone + ")", Timezone: zone})
+		got := p.ShortScheduleText(&api.JobSummary{ScheduleWords: "02:00 daily (" + zone + ")", Timezone: zone})
 
 		if got != want {
 			t.Errorf("ShortScheduleText() = %q, want %q", got, want)
@@ -110,7 +110,7 @@ func TestOverviewNamesDownNodeOnce(t *testing.T) {
 func TestHeadlinesAgreeWithWarnings(t *testing.T) {
 	overload := func(f *fakeFleet) { f.SetStatus(func(s *summary.NodeStatus) { s.Overload = "x" }) }
 	breakFiles := func(f *fakeFleet) {
-		f.SetStatus(func(s *summary.NodeStatus) { s.Problems = []model.Problem{{Level: "error"}} })
+		f.SetStatus(func(s *summary.NodeStatus) { s.Diagnostics = []model.Diagnostic{{Level: "error"}} })
 	}
 	loseNode := func(f *fakeFleet) { f.setNodes("n1", [3]string{"alive", "alive", "gone"}) }
 	failMachine := func(f *fakeFleet) { f.addRun("dump", f.ago(time.Second), "xs") }

@@ -42,9 +42,9 @@ func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
 // Class returns the CSS class for the result of a Salt state.
 func (saltStateList) Class(result string) string {
 	switch result {
-	case api.StateChanged:
+	case api.SaltStateChanged:
 		return "ok"
-	case api.StateWouldChange:
+	case api.SaltStateWouldChange:
 		return "warn"
 	default:
 		return "bad"

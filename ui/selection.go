@@ -89,7 +89,7 @@ func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, erro
 		return selected, nil
 	}
 
-	rerun, err := summary.SelectFailingMachines(p.state.View, j.Name)
+	rerun, err := summary.FailingMachinesForRerun(p.state.View, j.Name)
 	if err != nil {
 		return selectedJob{}, err
 	}
@@ -171,11 +171,11 @@ func forEachSelectedJob(r *http.Request, pastVerb string, action func(job string
 	if err != nil {
 		return err
 	}
-	var lastProblem api.Problem
+	var lastProblem api.ErrorBody
 	var reasons []string
 	for _, name := range names {
 		if err := action(name); err != nil {
-			lastProblem = api.NewProblem(err)
+			lastProblem = api.NewErrorBody(err)
 			reasons = append(reasons, name+": "+lastProblem.Detail)
 		}
 	}

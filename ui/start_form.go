@@ -31,7 +31,7 @@ func (c startMachineChoices) FailedNotInMaintenanceCount() int {
 }
 
 func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
-	choices := startMachineChoices{MachineCount: p.state.ExpectedMachines(j.Name)}
+	choices := startMachineChoices{MachineCount: p.state.ExpectedMachineCount(j.Name)}
 	var allMachines []string // an empty subset selects all of the job's machines
 	choices.InMaintenance = p.state.MachinesInMaintenanceAt(j.Name, allMachines, p.Now())
 

@@ -49,7 +49,7 @@ var templateFuncs = template.FuncMap{
 	"yaml":           formatJobYAML,
 	"exitCodeText":   api.ExitCodeText,
 	"failureText":    api.FailureText,
-	"masked":         api.Masked,
+	"masked":         api.MaskURL,
 	"limits":         formatLimits,
 	"secretSource":   secretSource,
 	"machineLimit":   formatMachineLimit,

@@ -107,7 +107,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 func timelineRow(lane *api.Lane) chartRow {
 	row := chartRow{Name: lane.Job, URL: jobURL(lane.Job)}
 	for kind, spans := range map[barKind][]api.Span{
-		barMaintenance: lane.Off, barPlanned: lane.Planned, barOK: lane.OK, barRunning: lane.Running,
+		barMaintenance: lane.Windows, barPlanned: lane.Planned, barOK: lane.OK, barRunning: lane.Running,
 		barSkipped: lane.Skipped, barKilled: lane.Killed, barFailed: lane.Failed,
 	} {
 		for _, span := range spans {
@@ -220,12 +220,12 @@ func timelineRunCount(t *api.Timeline) int { return t.OK + t.Failed }
 
 // UnchartedJobCount returns the number of jobs that start in the period, but have no row.
 func (t *timelineData) UnchartedJobCount() int {
-	return t.Troubled + len(t.Calm) + t.Later - len(t.Lanes)
+	return t.Troubled + len(t.UntroubledJobs) + t.JobsDueLater - len(t.Lanes)
 }
 
 // JobsNotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
 func (t *timelineData) JobsNotDueCount() int {
-	notStarted, startingLater := t.Quiet, t.Later
+	notStarted, startingLater := t.JobsWithoutStart, t.JobsDueLater
 	return notStarted - startingLater
 }
 

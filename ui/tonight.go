@@ -149,7 +149,7 @@ func upcomingRows(hours []api.PlanHour) (rows []chartRow, isCut bool) {
 		starts := hour.Listed
 		if i == 0 {
 			starts = slices.Concat(hour.Earlier, starts)
-			isCut = hour.Still > len(hour.Earlier)
+			isCut = hour.EarlierCount > len(hour.Earlier)
 		}
 		isCut = isCut || len(hour.Listed) < hour.Starts+hour.Skipped
 		for _, start := range starts {
@@ -185,7 +185,8 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 	expandedByUser := p.r.URL.Query()["hour"]
 
 	for _, h := range planned {
-		hasUnlistedRuns := h.Still > 0 && len(hours) == 0 // otherwise, an earlier hour shows what is still running
+		// If there is an earlier hour, that shows what is still running.
+		hasUnlistedRuns := h.EarlierCount > 0 && len(hours) == 0
 		if h.Starts+h.Skipped == 0 && !hasUnlistedRuns {
 			continue
 		}
@@ -238,7 +239,7 @@ func (p *page) RunConflictText(c api.Collision) string {
 			machines = " on " + machines
 		}
 		return fmt.Sprintf("They need %s slots of resource %s%s, which has %s. Some will wait.",
-			formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places)) // Places is its number of slots
+			formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Slots)) // Places is its number of slots
 	default:
 		return "They run at the same time on " + machines + "."
 	}

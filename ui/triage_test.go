@@ -119,7 +119,7 @@ func TestOverviewClassifiesFrequentFailures(t *testing.T) {
 func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
 	for fixed, want := range map[string]string{"o": "<h1>No new failures", "oo": "<h1>1 new problem</h1>"} {
 		f := &fakeFleet{Node: apitest.New()}
-		f.AddJob("load", func(j *model.JobStatus) { j.Failures = 1 })
+		f.AddJob("load", func(j *model.JobStatus) { j.FailureStreak = 1 })
 		f.addRun("load", f.ago(50*time.Hour), "xxo")
 		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *model.Run) {
 			r.Machines = []string{"web-001", "web-002"}[:len(fixed)]

@@ -393,7 +393,7 @@ func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
 	if w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
 		t.Errorf("redirected to %q, want the login page with a back parameter", w.Header().Get("Location"))
 	}
-	f.SetStatus(func(s *summary.NodeStatus) { s.Forming = "it waits" })
+	f.SetStatus(func(s *summary.NodeStatus) { s.NotMemberReason = "it waits" })
 	w = get(t, newHandler(t, f), "/ui/")
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
 		t.Errorf("status = %d, want 503 with a hint to run spctl cluster init", w.Code)
@@ -467,8 +467,8 @@ func TestNotFoundPageHintsAtDecodedSlash(t *testing.T) {
 // Errors from the API, such as a failed sign-in, look the same as the errors of pages.
 func TestProblemPageRendersAPIError(t *testing.T) {
 	w := httptest.NewRecorder()
-	problem := api.NewProblem(model.Errorf(model.CodeForbidden, "<no>").WithHint("use $http_host"))
-	ProblemPage(slog.New(slog.DiscardHandler))(w, httptest.NewRequest(http.MethodPost, "/ui/login", nil), problem)
+	problem := api.NewErrorBody(model.Errorf(model.CodeForbidden, "<no>").WithHint("use $http_host"))
+	ErrorPage(slog.New(slog.DiscardHandler))(w, httptest.NewRequest(http.MethodPost, "/ui/login", nil), problem)
 	body := w.Body.String()
 	if w.Code != http.StatusForbidden || !strings.Contains(body, "<h1>Forbidden</h1>") ||
 		!strings.Contains(body, "&lt;no&gt;") || !strings.Contains(body, "use $http_host") ||

@@ -30,9 +30,9 @@ func TestJobPageRendersEveryState(t *testing.T) {
 		},
 		"<dt>Shell</dt><dd>pwsh": func(_ *fakeFleet, j *model.JobStatus) { j.Job.Shell = model.ShellPwsh },
 		"no further batch starts": func(_ *fakeFleet, j *model.JobStatus) {
-			j.Job.StopAfter = model.MachineLimit{Machines: 5}
+			j.Job.StopAfterFailures = model.MachineLimit{Machines: 5}
 			j.Job.Splay = 10 * time.Minute
-			j.Job.Overlap = model.OverlapMachine
+			j.Job.OverlapScope = model.OverlapMachine
 		},
 		">ops</a>, starting with the 3rd failure in a row": func(_ *fakeFleet, j *model.JobStatus) {
 			j.Job.Notify = []string{"ops"}
@@ -46,11 +46,11 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			j.Job.HeartbeatURL = "https://hc.example/secret"
 		},
 		"heartbeat_url: https://hc.example/…": func(_ *fakeFleet, j *model.JobStatus) {
-			j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/secret", "command": "true"}`)
+			j.Job.AsWritten = []byte(`{"heartbeat_url": "https://hc.example/secret", "command": "true"}`)
 		},
 		"Not retried: the next start came first.": func(f *fakeFleet, _ *model.JobStatus) {
 			f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) {
-				r.Attempt = &model.Attempt{Dropped: "the next start came first"}
+				r.Attempt = &model.Attempt{DropReason: "the next start came first"}
 			})
 		},
 		"Tried twice: earlier at": func(f *fakeFleet, _ *model.JobStatus) {
@@ -83,7 +83,7 @@ func (f *fakeFleet) addRetriedRun() *model.Run {
 	return f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) {
 		r.Cause = model.CauseRetry
 		r.Parent = first.ID
-		r.Attempt = &model.Attempt{Number: 1, First: first.ID, Before: model.Counts{model.OK: 2}}
+		r.Attempt = &model.Attempt{Number: 1, First: first.ID, EarlierCounts: model.Counts{model.OK: 2}}
 	})
 }
 

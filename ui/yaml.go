@@ -11,7 +11,7 @@ import (
 // formatJobYAML converts a job's definition from JSON to the YAML form that the configuration files use. If the JSON is
 // invalid, it is not converted.
 func formatJobYAML(name, definition string) string {
-	definition = string(settingsview.MaskHeartbeatURL([]byte(definition), api.Masked))
+	definition = string(settingsview.MaskHeartbeatURL([]byte(definition), api.MaskURL))
 
 	key, _ := json.Marshal(name)
 	text, err := jsonyaml.Convert([]byte("{" + string(key) + ":" + definition + "}"))

@@ -74,7 +74,7 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 	}
 	if os.Geteuid() == 0 { // other users' wrappers usually stay in the minion's unit
 		if err := spawn.EnterOwnScope(context.Background(), modeCheck); err != nil {
-			report.ScopeError = err.Error()
+			report.SystemdScopeError = err.Error()
 		}
 	}
 
@@ -104,8 +104,8 @@ func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) erro
 	if logs := report.Logs; logs != nil {
 		lines = append(lines, reportLine{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
 	}
-	if report.ScopeError != "" {
-		lines = append(lines, reportLine{"systemd", "scope", report.ScopeError})
+	if report.SystemdScopeError != "" {
+		lines = append(lines, reportLine{"systemd", "scope", report.SystemdScopeError})
 	}
 	for _, gateway := range report.Gateways {
 		text := fmt.Sprintf("%s after %d ms", gateway.Result, gateway.Millis)
@@ -144,7 +144,7 @@ func checkMinionKey(path string) *wire.KeyCheckResult {
 	}
 
 	sum := sha256.Sum256(der)
-	result.Public = sum[:]
+	result.PublicKeyHash = sum[:]
 	return result
 }
 

@@ -144,7 +144,7 @@ func TestCheckKeyAndStateDir(t *testing.T) {
 	path := writePEM(t, encodePKCS8(t, testSaltKey()))
 	state := filepath.Join(t.TempDir(), "new", "state")
 	code, got, stderr := runCheckCommand(t, append(gatewayArgs, "--key", path, "--state", state)...)
-	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.Public, public[:]) || got.State.Error != "" ||
+	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.PublicKeyHash, public[:]) || got.State.Error != "" ||
 		got.State.Path != state {
 		t.Errorf("code %d, key %+v, state %+v, stderr %s, want both checks to pass", code, got.Key, got.State, stderr)
 	}

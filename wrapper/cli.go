@@ -151,19 +151,19 @@ func runWaitSubcommand(program string, args []string, version string, streams St
 // startDetachedWrapper starts this binary again in the background, with the given arguments. The new process has its
 // own Unix session and does not inherit the caller's open files.
 func startDetachedWrapper(opts *Options, args []string, version string, streams Streams) error {
-	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
+	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.StateDir); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
 
 	// Only a standby wrapper that starts its own replacement passes a readyFD, on which the replacement reports that it
 	// is ready. Otherwise the caller is the Salt minion.
 	startedByMinion := opts.readyFD == 0
-	if opts.SaltKey != "" {
+	if opts.SaltKeyPath != "" {
 		opts.newMinionRenameTracker().recordMinionName(startedByMinion)
 	}
 
 	// The new process reads from /dev/null, and writes to wrapper.log.
-	logFile, err := openWrapperLog(opts.State)
+	logFile, err := openWrapperLog(opts.StateDir)
 	if err != nil {
 		return err
 	}
@@ -222,38 +222,38 @@ func runDetachedWrapper(
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
-	minion := spawn.FindSaltMinion(opts.Machine, opts.SaltKey)
-	executor := spawn.NewLocalExecutor(ctx, launchName, opts.State, opts.readyFD != 0, minion, log)
-	journal := runfiles.NewFileJournal(opts.State, currentBootID)
+	minion := spawn.FindSaltMinion(opts.Machine, opts.SaltKeyPath)
+	executor := spawn.NewLocalExecutor(ctx, launchName, opts.StateDir, opts.readyFD != 0, minion, log)
+	journal := runfiles.NewFileJournal(opts.StateDir, currentBootID)
 	var handover Handover
-	if isStandby := opts.Waits; isStandby {
+	if isStandby := opts.IsStandby; isStandby {
 		handover = newStandbyProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
 	}
 	// Cache addresses on disk, so that a DNS outage doesn't delay the start. nil selects the system's resolver.
-	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
+	dnsCache := dnscache.Open(filepath.Join(opts.StateDir, "names.json"), nil)
 	defer dnsCache.Close()
 	deps := Dependencies{
-		Dialer:     newDialer(opts.Pin).withDNSCache(dnsCache),
-		Locker:     runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
-		Journal:    journal,
-		Executor:   executor,
-		Boot:       procfs.TimeSinceBoot,
-		Temp:       func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
-		Stop:       stop,
-		Gateways:   newFileGatewayCache(opts.State),
-		Succession: handover,
-		Minion:     newMinionTracker(opts),
+		Dialer:        newDialer(opts.Pin).withDNSCache(dnsCache),
+		Locker:        runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
+		Journal:       journal,
+		Executor:      executor,
+		TimeSinceBoot: procfs.TimeSinceBoot,
+		CreateTemp:    func() (*os.File, error) { return createUnlinkedTemp(opts.StateDir) },
+		Stop:          stop,
+		Gateways:      newFileGatewayCache(opts.StateDir),
+		Handover:      handover,
+		Minion:        newMinionTracker(opts),
 
 		MinionReloaded: watchMinionReloads(ctx, os.Getenv(wire.MinionEventsEnv)),
-		startedRuns:    runfiles.StartedRuns(filepath.Join(opts.State, "started")),
+		startedRuns:    runfiles.StartedRuns(filepath.Join(opts.StateDir, "started")),
 	}
 	if wrapDeps != nil {
 		deps = wrapDeps(deps)
 	}
 
-	hostInfo := HostInfo{BootID: currentBootID, Host: host, Build: version}
+	hostInfo := HostInfo{BootID: currentBootID, Host: host, WrapperVersion: version}
 	if stat, err := procfs.ReadStat(1); err == nil {
-		hostInfo.InitStart = strconv.FormatUint(stat.StartTime, 10)
+		hostInfo.InitStartTime = strconv.FormatUint(stat.StartTime, 10)
 	}
 	session := NewSession(opts, deps, hostInfo, log)
 	if err := session.Run(ctx); err != nil {

@@ -261,7 +261,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 		return !slices.ContainsFunc(wrappers, func(pid int) bool { return procfs.IsAlive(pid, 0) })
 	})
 	orphans, err := runfiles.NewFileJournal(machine.stateDir, procfs.BootID()).Orphans()
-	if err != nil || len(orphans) != 1 || !procfs.IsAlive(orphans[0].PID, orphans[0].Start) {
+	if err != nil || len(orphans) != 1 || !procfs.IsAlive(orphans[0].PID, orphans[0].StartTime) {
 		t.Fatalf("orphans = %+v, %v, want one live process", orphans, err)
 	}
 	defer syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
@@ -282,7 +282,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 			target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
-	await.True(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
+	await.True(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].StartTime) })
 	machine.gateway.node.state.mu.Lock()
 	next.state = model.Launched
 	next.updates = nil

@@ -93,7 +93,7 @@ func (s *Session) dialOrder() []string {
 	}
 
 	// Nodes that have rejected this wrapper less often come first. Among equals, the launch's preferred URLs do.
-	preferredURLs := s.opts.First
+	preferredURLs := s.opts.PreferredURLs
 	preferenceRank := func(url string) int {
 		if slices.Contains(preferredURLs, url) {
 			return 0
@@ -125,7 +125,7 @@ func (s *Session) challengeValidator() func(*wire.Message) error {
 	isReplacement := s.current != nil
 
 	return func(challenge *wire.Message) error {
-		supportsStandby := challenge.Waits
+		supportsStandby := challenge.AcceptsStandby
 		if needsStandbySupport && !supportsStandby {
 			return errNoStandbySupport
 		}
@@ -307,7 +307,7 @@ func (s *Session) sendHeartbeatIfDue(l *gatewayLink) {
 	l.heartbeatCount++
 	if len(l.controlQueue) < stalledQueueLength {
 		l.enqueueRequest(&wire.Message{
-			Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds(), CanCheck: true,
+			Type: wire.TypeBeat, BeatNum: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds(), CanCheck: true,
 			Running: l.runningOrdinals(),
 		}, s.now)
 	}

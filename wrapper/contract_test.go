@@ -51,7 +51,7 @@ func roundTrip(ctx context.Context, l Link, msg *wire.Message, types ...wire.Typ
 	switch {
 	case got.Type == wire.TypeAck:
 		return receiveType(ctx, l, types...)
-	case got.Type == wire.TypeGrant || got.Next > 0:
+	case got.Type == wire.TypeGrant || got.NextSeq > 0:
 		_, err = receiveType(ctx, l, wire.TypeAck)
 	}
 	return got, err
@@ -80,7 +80,8 @@ func (c protocolClient) Start(ctx context.Context, req model.GrantRequest) (mode
 	if _, err := roundTrip(ctx, l, hello, wire.TypeRuns); err != nil {
 		return model.GrantResponse{}, err
 	}
-	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: req.Ask}, wire.TypeGrant, wire.TypeRefused)
+	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeStart, RequestNum: req.RequestNum}, wire.TypeGrant,
+		wire.TypeRefused)
 	if err != nil {
 		return model.GrantResponse{}, err
 	}
@@ -100,7 +101,7 @@ func (c protocolClient) Resume(ctx context.Context, req model.ResumeRequest) (mo
 	}
 	state, _ := model.ParseTargetState(msg.State)
 	return model.ResumeResponse{
-		Winner: msg.Next > 0, State: state, Done: msg.Done, Next: msg.Next, Spec: msg.Spec,
+		HoldsGrant: msg.NextSeq > 0, State: state, Done: msg.Done, NextSeq: msg.NextSeq, Spec: msg.Spec,
 	}, nil
 }
 
@@ -114,7 +115,7 @@ func (c protocolClient) Report(ctx context.Context, reports []model.Report) ([]m
 			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameOutput, Seq: update.Seq, Data: update.Data})
 		case model.UpdateSkip:
 			err = l.SendFrame(ctx, &wire.Frame{
-				Kind: wire.FrameSkip, Seq: update.Seq, Covers: update.Covers, Skipped: update.Skipped,
+				Kind: wire.FrameSkip, Seq: update.Seq, SeqSpan: update.SeqSpan, SkippedBytes: update.SkippedBytes,
 			})
 		case model.UpdateStarted:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeStarted})
@@ -133,7 +134,7 @@ func (c protocolClient) Report(ctx context.Context, reports []model.Report) ([]m
 		}
 	}
 	return []model.ReportResponse{
-		{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended},
+		{Ref: reports[0].Ref, NextSeq: last.NextSeq, Started: last.Started, Done: last.Ended},
 	}, nil
 }
 

@@ -15,9 +15,9 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	opts := &Options{}
-	opts.URLs, opts.First = uniqueAndPreferredURLs(given)
+	opts.URLs, opts.PreferredURLs = uniqueAndPreferredURLs(given)
 	wantURLs := append([]string{preferred}, nodes...)
-	if !slices.Equal(opts.URLs, wantURLs) || !slices.Equal(opts.First, []string{preferred}) {
+	if !slices.Equal(opts.URLs, wantURLs) || !slices.Equal(opts.PreferredURLs, []string{preferred}) {
 		t.Fatalf("options = %+v, want deduplicated URLs with the repeated one preferred", opts)
 	}
 	second := map[string]bool{}

@@ -121,7 +121,7 @@ func (r *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 // on success, and an eventDeclined event if the command did not start.
 func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
 	r.entry.PID = proc.PID()
-	r.entry.Start = proc.Start() // only returns the start time of the process
+	r.entry.StartTime = proc.StartTime() // only returns the start time of the process
 	if err := r.journal.Write(r.entry); err != nil {
 		return newNotStartedEvent(err.Error())
 	}
@@ -137,7 +137,7 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 	// A renamed Salt minion can get the same run under both of its names. Only the first wrapper starts the command.
 	// Begin claims the run, or returns the name under which another wrapper has claimed it.
 	if r.minion != nil {
-		if otherName := r.minion.Begin(r.entry.Run); otherName != "" {
+		if otherName := r.minion.RecordStart(r.entry.Run); otherName != "" {
 			return r.newDuplicateRunEvent(otherName)
 		}
 	}
@@ -165,7 +165,7 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 // recordStart adds the start to the machine's memory. It says why the start would be a repeat, or returns "".
 func (r *commandRunner) recordStart() string {
 	switch {
-	case !r.slots.ClaimSlot(r.spec.Slot, r.spec.Epoch):
+	case !r.slots.ClaimSlot(r.spec.TickKey, r.spec.Epoch):
 		return "this machine has already started the job for this time, and doesn't repeat it: " +
 			"after a recovery or restore, the lost nodes are probably running again as a second cluster"
 	case !r.started.Add(r.spec.StartKey):
@@ -280,7 +280,7 @@ func newKilledBeforeStartEvent() sessionEvent {
 // it under a different minion name, otherName.
 func (r *commandRunner) newDuplicateRunEvent(otherName string) sessionEvent {
 	oldName, newName := otherName, r.spec.Machine
-	if thisWrapperHasOldName := r.minion.Renamed() != ""; thisWrapperHasOldName {
+	if thisWrapperHasOldName := r.minion.NewName() != ""; thisWrapperHasOldName {
 		oldName, newName = newName, oldName
 	}
 	ev := newNotStartedEvent(fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+

@@ -51,8 +51,8 @@ type fakeProcess struct {
 	exitOnce sync.Once
 }
 
-func (p *fakeProcess) PID() int      { return 42 }
-func (p *fakeProcess) Start() uint64 { return 1 }
+func (p *fakeProcess) PID() int          { return 42 }
+func (p *fakeProcess) StartTime() uint64 { return 1 }
 
 func (p *fakeProcess) Exec(deadline time.Duration) error {
 	if p.executor.boot() > deadline {

@@ -155,8 +155,8 @@ type fakeLink struct {
 	opened        map[int]bool
 }
 
-func (l *fakeLink) Exporter() []byte { return []byte("exporter") }
-func (l *fakeLink) Close()           { l.once.Do(func() { close(l.closed) }) }
+func (l *fakeLink) ChannelBinding() []byte { return []byte("exporter") }
+func (l *fakeLink) Close()                 { l.once.Do(func() { close(l.closed) }) }
 
 func (l *fakeLink) sendToNode(ctx context.Context, item any) error {
 	select {
@@ -225,13 +225,13 @@ func (l *fakeLink) serve() {
 	age := l.node.leaderAgeMS()
 	state.mu.Unlock()
 	l.sendToWrapper(wire.Message{
-		Type:      wire.TypeChallenge,
-		Versions:  []int{1},
-		Cluster:   testCluster,
-		Challenge: make([]byte, 32),
-		LeaderAge: age,
-		Window:    l.node.window,
-		Waits:     !l.node.noStandby,
+		Type:           wire.TypeChallenge,
+		Versions:       []int{1},
+		Cluster:        testCluster,
+		Challenge:      make([]byte, 32),
+		LeaderAge:      age,
+		AckWindow:      l.node.window,
+		AcceptsStandby: !l.node.noStandby,
 	})
 	var pending []func()
 	for {
@@ -315,7 +315,7 @@ func (l *fakeLink) sendAcks() {
 		msg := wire.Message{
 			Type:    wire.TypeAck,
 			Run:     ordinal,
-			Next:    target.nextSeq,
+			NextSeq: target.nextSeq,
 			Started: target.started > 0,
 			Ended:   target.final != nil,
 		}
@@ -344,8 +344,9 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 	if msg.Type == wire.TypeBeat {
 		node.heartbeatInterval = time.Duration(msg.AfterMS) * time.Millisecond
 		response := wire.Message{
-			Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay,
-			SpreadMS: node.handoverSpread.Milliseconds(),
+			Type: wire.TypeBeat, BeatNum: msg.BeatNum, LeaderAge: node.leaderAgeMS(), URLs: node.urls,
+			KeepStandby:      node.stay,
+			HandoverSpreadMS: node.handoverSpread.Milliseconds(),
 		}
 		return nil, func() { l.sendToWrapper(response) }
 	}
@@ -359,7 +360,7 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 		return nil, l.handleHello(msg)
 	case wire.TypeResume:
 		return nil, l.handleResume(msg)
-	case wire.TypeWait:
+	case wire.TypeStandby:
 		return nil, l.handleWait(msg)
 	}
 	l.bindTarget(msg)
@@ -420,7 +421,7 @@ func (l *fakeLink) handleStart(t *fakeTarget, msg *wire.Message) func() {
 	l.opened[msg.Run] = true
 	t.grants++
 	spec := t.spec
-	requestNum := msg.Ask
+	requestNum := msg.RequestNum
 	if l.node.omitRequestNum {
 		requestNum = 0
 	}
@@ -431,7 +432,7 @@ func (l *fakeLink) handleStart(t *fakeTarget, msg *wire.Message) func() {
 	return func() {
 		go func() {
 			if l.sleep(delay) {
-				l.sendToWrapper(wire.Message{Type: wire.TypeGrant, Run: msg.Run, Ask: requestNum, Spec: &spec})
+				l.sendToWrapper(wire.Message{Type: wire.TypeGrant, Run: msg.Run, RequestNum: requestNum, Spec: &spec})
 			}
 		}()
 	}
@@ -467,12 +468,12 @@ func (l *fakeLink) handleResume(msg *wire.Message) func() {
 		spec := t.spec
 		return func() {
 			l.sendToWrapper(wire.Message{
-				Type: wire.TypeGrant, Run: msg.Run, Ask: msg.Ask, Spec: &spec, Next: t.nextSeq,
+				Type: wire.TypeGrant, Run: msg.Run, RequestNum: msg.RequestNum, Spec: &spec, NextSeq: t.nextSeq,
 			})
 		}
 	}
 	response := wire.Message{
-		Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), Next: t.nextSeq, Started: t.started > 0,
+		Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), NextSeq: t.nextSeq, Started: t.started > 0,
 	}
 	return func() { l.sendToWrapper(response) }
 }
@@ -504,7 +505,7 @@ func (l *fakeLink) handleUpdate(t *fakeTarget, msg *wire.Message) (func(), func(
 	}
 	if gap {
 		next := l.expectedSeq(t)
-		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: msg.Run, Next: next}) }
+		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: msg.Run, NextSeq: next}) }
 	}
 	return commit, nil
 }
@@ -518,7 +519,7 @@ func (l *fakeLink) expectedSeq(t *fakeTarget) uint64 {
 		if err != nil {
 			break
 		}
-		next += max(frame.Covers, 1)
+		next += max(frame.SeqSpan, 1)
 	}
 	return next
 }
@@ -546,14 +547,14 @@ func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
 	frame.Run = 0
 	normalized := wire.AppendFrame(nil, &frame)
 	// A committed frame may be resent as a skip frame, if another node's ack overtook the response to a resume.
-	stale := frame.Kind == wire.FrameSkip && frame.Seq+frame.Covers <= t.nextSeq
+	stale := frame.Kind == wire.FrameSkip && frame.Seq+frame.SeqSpan <= t.nextSeq
 	if previous, ok := t.seenFrames[frame.Seq]; ok && !stale && !bytes.Equal(previous, normalized) {
 		before, _ := wire.ParseFrame(previous)
 		l.node.state.addViolation(fmt.Sprintf(
 			"number %d came with other bytes: kind %d covers %d skipped %d at %d size %d, "+
 				"before kind %d covers %d skipped %d at %d size %d; record is at %d",
-			frame.Seq, frame.Kind, frame.Covers, frame.Skipped, frame.AtMillis, len(frame.Data),
-			before.Kind, before.Covers, before.Skipped, before.AtMillis, len(before.Data), t.nextSeq))
+			frame.Seq, frame.Kind, frame.SeqSpan, frame.SkippedBytes, frame.AtMillis, len(frame.Data),
+			before.Kind, before.SeqSpan, before.SkippedBytes, before.AtMillis, len(before.Data), t.nextSeq))
 	}
 	if !stale {
 		t.seenFrames[frame.Seq] = normalized
@@ -563,13 +564,13 @@ func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
 		if frame.Seq != t.nextSeq {
 			if frame.Seq > t.nextSeq {
 				next := t.nextSeq
-				go l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: ordinal, Next: next})
+				go l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: ordinal, NextSeq: next})
 			}
 			return
 		}
 		if frame.Kind == wire.FrameSkip {
-			t.gaps = append(t.gaps, outputGap{len(t.out), frame.Skipped})
-			t.nextSeq += frame.Covers
+			t.gaps = append(t.gaps, outputGap{len(t.out), frame.SkippedBytes})
+			t.nextSeq += frame.SeqSpan
 			return
 		}
 		t.out = append(t.out, data...)

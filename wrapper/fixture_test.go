@@ -47,7 +47,7 @@ func newSessionFixture(
 	}
 	f := &sessionFixture{state: newFakeState(specs...), net: fakeNet{}, done: make(chan error, 1)}
 	opts := &Options{
-		Launch: "20261123000000000000", Machine: "m1", Cluster: testCluster, Token: "token", Window: time.Minute,
+		Launch: "20261123000000000000", Machine: "m1", Cluster: testCluster, Token: "token", StartWindow: time.Minute,
 	}
 	for i := range nodes {
 		url := "wss://" + string(rune('a'+i))
@@ -61,9 +61,9 @@ func newSessionFixture(
 	f.locker = &fakeLocker{held: &f.heldLocks}
 	dir := t.TempDir()
 	f.Session = NewSession(opts, Dependencies{
-		Dialer: f.net, Locker: f.locker, Journal: f.journal, Executor: f.executor, Boot: boot,
-		Temp: func() (*os.File, error) { return createUnlinkedTemp(dir) },
-	}, HostInfo{BootID: "boot", Host: "host", Build: "test"}, discardLogger(t))
+		Dialer: f.net, Locker: f.locker, Journal: f.journal, Executor: f.executor, TimeSinceBoot: boot,
+		CreateTemp: func() (*os.File, error) { return createUnlinkedTemp(dir) },
+	}, HostInfo{BootID: "boot", Host: "host", WrapperVersion: "test"}, discardLogger(t))
 	return f
 }
 

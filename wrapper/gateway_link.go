@@ -166,7 +166,7 @@ func (l *gatewayLink) attachedRunByNumber(number int) *runConnectionState {
 // by that number.
 func (l *gatewayLink) attachRun(attached *runConnectionState) {
 	attached.number = l.nextRunNumber
-	attached.window = cmp.Or(l.challenge.Window, maxUnackedFrames)
+	attached.window = cmp.Or(l.challenge.AckWindow, maxUnackedFrames)
 	l.nextRunNumber++
 	l.runs = append(l.runs, attached)
 }

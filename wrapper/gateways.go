@@ -13,10 +13,10 @@ import (
 // GatewayCache is a list of gateway URLs that the wrappers on one machine share. If all nodes get new addresses while a
 // command is running, the command's wrapper can learn them from a wrapper that was launched later.
 type GatewayCache interface {
-	// Note replaces the stored list of gateway URLs.
-	Note(urls []string)
-	// Known returns the list of gateway URLs that was stored last.
-	Known() []string
+	// Save replaces the stored list of gateway URLs.
+	Save(urls []string)
+	// Load returns the list of gateway URLs that was stored last.
+	Load() []string
 }
 
 // fileGatewayCache is a GatewayCache that is stored in a file, one URL per line. The string is the file's path. Read
@@ -27,8 +27,8 @@ func newFileGatewayCache(stateDir string) fileGatewayCache {
 	return fileGatewayCache(filepath.Join(stateDir, "gateways"))
 }
 
-// Note implements GatewayCache.
-func (f fileGatewayCache) Note(urls []string) {
+// Save implements GatewayCache.
+func (f fileGatewayCache) Save(urls []string) {
 	sorted := slices.Sorted(slices.Values(urls))
 	text := []byte(strings.Join(sorted, "\n") + "\n")
 	stored, err := os.ReadFile(string(f))
@@ -38,8 +38,8 @@ func (f fileGatewayCache) Note(urls []string) {
 	_ = fileutil.WriteAtomic(string(f), text) // the list is optional
 }
 
-// Known implements GatewayCache.
-func (f fileGatewayCache) Known() []string {
+// Load implements GatewayCache.
+func (f fileGatewayCache) Load() []string {
 	text, err := os.ReadFile(string(f))
 	if err != nil {
 		return nil
@@ -60,7 +60,7 @@ func (s *Session) cacheGatewayURLsFromLaunch() {
 	}
 
 	// Omit the launch's preferred URLs, because they may point to a load balancer that is meant for one job only.
-	isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
+	isPreferred := func(url string) bool { return slices.Contains(s.opts.PreferredURLs, url) }
 	urls := slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred)
 	s.cacheGatewayURLs(urls)
 }
@@ -69,7 +69,7 @@ func (s *Session) cacheGatewayURLsFromLaunch() {
 // slow disk can't block the session.
 func (s *Session) cacheGatewayURLs(urls []string) {
 	if cache := s.deps.Gateways; cache != nil && len(urls) > 0 {
-		s.wg.Go(func() { cache.Note(urls) })
+		s.wg.Go(func() { cache.Save(urls) })
 	}
 }
 
@@ -79,7 +79,7 @@ func (s *Session) loadCachedGatewayURLs() {
 	if s.deps.Gateways == nil {
 		return
 	}
-	for _, url := range s.deps.Gateways.Known() {
+	for _, url := range s.deps.Gateways.Load() {
 		if !slices.Contains(s.urls, url) && len(s.urls) < maxGatewayURLs {
 			s.urls = append(slices.Clip(s.urls), url) // Clip, because s.urls may share its array with s.opts.URLs
 		}

@@ -35,13 +35,14 @@ const (
 
 // Handover lets a standby wrapper start its successor, which takes over the machine's future jobs.
 type Handover interface {
-	// Replaced reports whether the binary on disk differs from the one that is running.
-	Replaced() bool
+	// IsBinaryReplaced reports whether the binary on disk differs from the one that is running.
+	IsBinaryReplaced() bool
 	// Start starts a new standby wrapper from the binary on disk, and returns when that wrapper is ready. It returns
 	// ErrNoSuccessor if the binary can't run as a standby wrapper.
 	Start(ctx context.Context) error
-	// Ready announces that this wrapper can take over. It notifies the older wrapper that started this one, if any.
-	Ready()
+	// NotifyReady announces that this wrapper can take over. It notifies the older wrapper that started this one, if
+	// any.
+	NotifyReady()
 }
 
 // ErrNoSuccessor means that the binary on disk can't replace the running standby wrapper. The running wrapper stops
@@ -53,7 +54,7 @@ type standbyProcessHandover struct {
 	path         string      // the path of the binary
 	args         []string    // arguments for `sp_wrapper wait`
 	originalFile fs.FileInfo // the file that was at path when this wrapper started
-	readyPipe    *os.File    // the pipe to the predecessor; nil after Ready, or if there is no predecessor
+	readyPipe    *os.File    // the pipe to the predecessor; nil after NotifyReady, or if there is no predecessor
 }
 
 func newStandbyProcessHandover(path string, args []string, readyFD int) *standbyProcessHandover {
@@ -66,14 +67,14 @@ func newStandbyProcessHandover(path string, args []string, readyFD int) *standby
 	return h
 }
 
-// Replaced implements Handover.
-func (h *standbyProcessHandover) Replaced() bool {
+// IsBinaryReplaced implements Handover.
+func (h *standbyProcessHandover) IsBinaryReplaced() bool {
 	current, err := os.Stat(h.path)
 	return err != nil || h.originalFile == nil || !os.SameFile(current, h.originalFile)
 }
 
-// Ready implements Handover.
-func (h *standbyProcessHandover) Ready() {
+// NotifyReady implements Handover.
+func (h *standbyProcessHandover) NotifyReady() {
 	if h.readyPipe == nil {
 		return
 	}

@@ -21,7 +21,7 @@ import (
 func (s *Session) beginHandshake(l *gatewayLink) {
 	// A standby wrapper is started ahead of time and waits for launches. A gateway may have that turned off.
 	isStandby := s.standby != nil
-	gatewaySupportsStandby := l.challenge.Waits
+	gatewaySupportsStandby := l.challenge.AcceptsStandby
 	if !s.helloRejected && s.needsHelloMessage() && (!isStandby || gatewaySupportsStandby) {
 		l.helloPending = true
 		l.enqueueRequest(s.helloMessage(l), s.now)
@@ -60,7 +60,7 @@ func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	msg.Text = s.orphanWarning
 
 	transcript := wire.HandshakeTranscript(
-		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
+		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.ChannelBinding())
 	s.addIdentityProof(msg, transcript)
 	return msg
 }
@@ -68,11 +68,11 @@ func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 // addIdentityProof signs the handshake's data (the transcript) with the machine's key, and adds the signature to msg.
 // It does nothing if the machine has no key.
 func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
-	if s.opts.Prove == nil {
+	if s.opts.ProveIdentity == nil {
 		return
 	}
 	var err error
-	if msg.Proof, err = s.opts.Prove(transcript); err != nil {
+	if msg.Proof, err = s.opts.ProveIdentity(transcript); err != nil {
 		// The message is sent anyway, so that the gateway rejects it and shows the problem.
 		s.log.Error("failed to sign the identity proof", "err", err)
 	}
@@ -212,12 +212,12 @@ func (s *Session) resumeMessage(attached *runConnectionState) *wire.Message {
 // machine.
 func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
 	return &wire.Message{
-		Type:      kind,
-		Version:   wire.Version,
-		Machine:   s.opts.Machine,
-		BootID:    s.hostInfo.BootID,
-		InitStart: cmp.Or(s.hostInfo.InitStart, model.UnknownInitStart),
-		Host:      s.hostInfo.Host,
-		Build:     s.hostInfo.Build,
+		Type:           kind,
+		Version:        wire.Version,
+		Machine:        s.opts.Machine,
+		BootID:         s.hostInfo.BootID,
+		PID1Start:      cmp.Or(s.hostInfo.InitStartTime, model.UnknownPID1Start),
+		Host:           s.hostInfo.Host,
+		WrapperVersion: s.hostInfo.WrapperVersion,
 	}
 }

@@ -226,7 +226,7 @@ func TestSessionTriesEachNodeOnceAfterTokenIsRefused(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newSessionFixture(t, 3, printThenExit("x", time.Second, 0))
-				f.opts.First = f.opts.URLs[:1]
+				f.opts.PreferredURLs = f.opts.URLs[:1]
 				refuse(f.node("a"))
 				test.b(f.node("b"))
 				test.c(f.node("c"))

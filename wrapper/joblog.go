@@ -81,7 +81,7 @@ func (l *jobLog) writeOutput(frame wire.Frame) error {
 		b = append(b, "--- OUTPUT START ---\n"...)
 	}
 	if frame.Kind == wire.FrameSkip {
-		b = fmt.Appendf(b, "\n[%d bytes left out]\n", frame.Skipped)
+		b = fmt.Appendf(b, "\n[%d bytes left out]\n", frame.SkippedBytes)
 	}
 	b = append(b, frame.Data...)
 	if err := l.write(logEntry{text: b, isOutput: true}); err != nil {

@@ -25,9 +25,9 @@ type Link interface {
 	SendFrame(ctx context.Context, f *wire.Frame) error
 	// Recv returns the next control message.
 	Recv(ctx context.Context) (*wire.Message, error)
-	// Exporter returns a value that is unique to this TLS connection (its exported keying material), or nil if there is
-	// none. The machine signs the value, so that its proof of identity is valid on this connection only.
-	Exporter() []byte
+	// ChannelBinding returns a value that is unique to this TLS connection (its exported keying material), or nil if
+	// there is none. The machine signs the value, so that its proof of identity is valid on this connection only.
+	ChannelBinding() []byte
 	// Close closes the connection immediately.
 	Close()
 }
@@ -118,8 +118,8 @@ type webSocketLink struct {
 	frameBuf []byte // reused by SendFrame
 }
 
-// Exporter implements Link.
-func (l *webSocketLink) Exporter() []byte { return l.exporter }
+// ChannelBinding implements Link.
+func (l *webSocketLink) ChannelBinding() []byte { return l.exporter }
 
 // Close implements Link. It ignores errors, because the connection is being abandoned.
 func (l *webSocketLink) Close() { _ = l.conn.CloseNow() }

@@ -120,7 +120,8 @@ func TestWebSocketLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if got, want := string(l.Exporter()), string(<-gateway.exporters); got != want || len(got) != tlsExporterSize {
+	if got, want := string(l.ChannelBinding()), string(<-gateway.exporters); got != want ||
+		len(got) != tlsExporterSize {
 		t.Errorf("TLS exporters = %x and %x, want them equal and of tlsExporterSize", got, want)
 	}
 	msg, err := l.Recv(t.Context())
@@ -154,10 +155,10 @@ func TestLinkOutlivesDialContext(t *testing.T) {
 	}
 	defer conn.link.Close()
 	cancel()
-	if err := conn.link.Send(t.Context(), &wire.Message{Type: wire.TypeBeat, N: 1}); err != nil {
+	if err := conn.link.Send(t.Context(), &wire.Message{Type: wire.TypeBeat, BeatNum: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if msg, err := conn.link.Recv(t.Context()); err != nil || msg.N != 1 {
+	if msg, err := conn.link.Recv(t.Context()); err != nil || msg.BeatNum != 1 {
 		t.Errorf("Recv = %+v, %v, want a message with N = 1", msg, err)
 	}
 }
@@ -276,11 +277,11 @@ func TestParseOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" ||
-		!filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
+		!filepath.IsAbs(opts.StateDir) || opts.LockDir != opts.StateDir || opts.StartWindow != time.Minute {
 		t.Errorf("options = %+v, want the values from the arguments", opts)
 	}
 	opts, err = ParseOptions(good)
-	if err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.State, "/sp_wrapper/"+testCluster+"/m1") {
+	if err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.StateDir, "/sp_wrapper/"+testCluster+"/m1") {
 		t.Errorf("defaults = %+v, %v, want lock dir /tmp and a state dir per cluster and machine", opts, err)
 	}
 	for _, bad := range [][]string{

@@ -141,12 +141,12 @@ func (s *Session) findOrAddRun(assignment wire.RunAssignment, launch string) *lo
 	}
 
 	// A job with the splay setting starts after a delay.
-	if delay := time.Duration(assignment.AfterMS) * time.Millisecond; delay > 0 {
+	if delay := time.Duration(assignment.StartDelayMS) * time.Millisecond; delay > 0 {
 		run.nextRequestAt = s.now.Add(delay)
 		run.windowOpenedAt = run.nextRequestAt // a delayed run gets as much time for requests as any other
 	}
 	if run.window <= 0 {
-		run.window = s.opts.Window
+		run.window = s.opts.StartWindow
 	}
 	if interval := time.Duration(assignment.HeartbeatMS) * time.Millisecond; interval > 0 {
 		s.setHeartbeatInterval(interval)
@@ -228,7 +228,7 @@ func (s *Session) onLockResult(run *localRun, ev sessionEvent) {
 		run.releaseLock = ev.release
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
-	case s.deps.Minion != nil && s.deps.Minion.Began(run.assignment.Run) != "":
+	case s.deps.Minion != nil && s.deps.Minion.StartedUnderOldName(run.assignment.Run) != "":
 		// Began returned the Salt minion's old name: it was renamed, and has already started this run under that name.
 		// Ask for a grant anyway, so that the wrapper can then decline the run as a duplicate.
 		run.phase = phaseRequesting
@@ -292,13 +292,14 @@ func (s *Session) maybeRequestStart(run *localRun) {
 		return
 	}
 
-	sinceBoot := s.deps.Boot()
+	sinceBoot := s.deps.TimeSinceBoot()
 	run.requestTimes = append(run.requestTimes, sinceBoot)
 	run.requestPending = true
 	run.lastRequestAt = s.now
 	requestNum := uint32(len(run.requestTimes))
 	request := s.messageWithRunIdentity(attached, wire.Message{
-		Type: wire.TypeStart, Ask: requestNum, HasReloaded: s.hasMinionReloaded && run.assignment.AfterMS > 0,
+		Type: wire.TypeStart, RequestNum: requestNum, MinionReloaded: s.hasMinionReloaded &&
+			run.assignment.StartDelayMS > 0,
 	})
 	s.current.enqueueRequest(request, s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
@@ -325,11 +326,11 @@ func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	}
 
 	// A grant repeats the number of the request that it answers, and is valid for a limited time from that request.
-	requestNum := int(msg.Ask)
+	requestNum := int(msg.RequestNum)
 	knownRequest := requestNum >= 1 && requestNum <= len(run.requestTimes)
 	if knownRequest && msg.Spec != nil {
 		requestedAt := run.requestTimes[requestNum-1]
-		requestAge := s.deps.Boot() - requestedAt
+		requestAge := s.deps.TimeSinceBoot() - requestedAt
 		if requestAge <= msg.Spec.StartTimeout() {
 			run.spec = msg.Spec
 			run.deadline = requestedAt + msg.Spec.StartTimeout()
@@ -358,7 +359,7 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 	if run.spec.Heartbeat > 0 {
 		s.setHeartbeatInterval(run.spec.Heartbeat)
 	}
-	out, err := output.NewBuffer(run.spec.OutputLimit, s.deps.Temp)
+	out, err := output.NewBuffer(run.spec.OutputLimit, s.deps.CreateTemp)
 	if err != nil { // the buffer is still usable, but keeps less output
 		s.log.Warn("no room for output on disk", "run", run.assignment.Run, "err", err)
 	}
@@ -371,7 +372,7 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 		deadline: run.deadline,
 		journal:  s.deps.Journal,
 		started:  s.deps.startedRuns,
-		slots:    s.deps.startedRuns.OfOrigin(s.opts.Cluster, run.spec.Origin),
+		slots:    s.deps.startedRuns.OfOrigin(s.opts.Cluster, run.spec.OriginCluster),
 		executor: s.deps.Executor,
 		minion:   s.deps.Minion,
 		events:   s.events,

@@ -28,16 +28,16 @@ import (
 // MinionTracker detects that a Salt minion was renamed, and keeps it from starting the same run under both names. All
 // wrappers of the minion share the tracker's state.
 type MinionTracker interface {
-	// Renamed returns the minion's new name, or "" if the minion still has the name that this wrapper uses.
-	Renamed() string
-	// Begin records that this wrapper is about to start a run's command, and returns "".
+	// NewName returns the minion's new name, or "" if the minion still has the name that this wrapper uses.
+	NewName() string
+	// RecordStart records that this wrapper is about to start a run's command, and returns "".
 	//
 	// A renamed minion can receive the same run twice, once under each of its names. If the run has already started
-	// under another minion name, Begin records nothing and returns that name.
-	Begin(run string) (other string)
-	// Began checks whether this minion already started the given run before the minion was renamed. If so, it returns
-	// the old name, and otherwise "". Unlike Begin, it records nothing.
-	Began(run string) (other string)
+	// under another minion name, RecordStart records nothing and returns that name.
+	RecordStart(run string) (other string)
+	// StartedUnderOldName checks whether this minion already started the given run before the minion was renamed. If
+	// so, it returns the old name, and otherwise "". Unlike RecordStart, it records nothing.
+	StartedUnderOldName(run string) (other string)
 }
 
 const (
@@ -65,7 +65,7 @@ type minionRenameTracker struct {
 
 // newMinionTracker returns the MinionTracker for a wrapper, or nil if the wrapper has no Salt key.
 func newMinionTracker(o *Options) MinionTracker {
-	if o.SaltKey == "" {
+	if o.SaltKeyPath == "" {
 		return nil
 	}
 	return o.newMinionRenameTracker()
@@ -76,9 +76,9 @@ func (o *Options) newMinionRenameTracker() *minionRenameTracker {
 	// The default state directory is .../CLUSTER/MACHINE. Prefer its parent, which stays the same after a rename.
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
-		dir = o.State
+		dir = o.StateDir
 	}
-	return &minionRenameTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
+	return &minionRenameTracker{dir: dir, keyPath: o.SaltKeyPath, name: o.Machine}
 }
 
 // pathWithSuffix returns the path of a file that all wrappers of this minion share. The suffix is "names" or "runs".
@@ -161,8 +161,8 @@ func (m *minionRenameTracker) recordMinionName(startedByMinion bool) {
 	}
 }
 
-// Renamed implements MinionTracker.
-func (m *minionRenameTracker) Renamed() string {
+// NewName implements MinionTracker.
+func (m *minionRenameTracker) NewName() string {
 	history, _ := m.readNameHistory()
 	current := history.currentName()
 	if history.Shared || current == m.name {
@@ -171,16 +171,16 @@ func (m *minionRenameTracker) Renamed() string {
 	return current
 }
 
-// Begin implements MinionTracker. If the run has already started under another minion name, Begin returns that name.
-// Otherwise it records that the run is starting, and returns "".
-func (m *minionRenameTracker) Begin(run string) string {
+// RecordStart implements MinionTracker. If the run has already started under another minion name, RecordStart returns
+// that name. Otherwise it records that the run is starting, and returns "".
+func (m *minionRenameTracker) RecordStart(run string) string {
 	const recordStart = true
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// Began implements MinionTracker. If the minion already started the run under an old name, it returns that name. Unlike
-// Begin, it records nothing.
-func (m *minionRenameTracker) Began(run string) string {
+// StartedUnderOldName implements MinionTracker. If the minion already started the run under an old name, it returns
+// that name. Unlike Begin, it records nothing.
+func (m *minionRenameTracker) StartedUnderOldName(run string) string {
 	const recordStart = false
 	return m.findStartUnderOtherName(run, recordStart)
 }

@@ -29,37 +29,39 @@ func TestMinionDetectsRename(t *testing.T) {
 	old := newTestMinion(t, dir, "key", "web-2")
 	renamed := newTestMinion(t, dir, "key", "web-9")
 	other := newTestMinion(t, dir, "other key", "web-3")
-	if old.Renamed() != "" || old.Begin("run 0") != "" {
+	if old.NewName() != "" || old.RecordStart("run 0") != "" {
 		t.Error("a minion that never started a wrapper is reported as renamed")
 	}
 	old.recordMinionName(true)
 	other.recordMinionName(true)
-	if old.Renamed() != "" || other.Renamed() != "" {
+	if old.NewName() != "" || other.NewName() != "" {
 		t.Error("two minions on one host are treated as one renamed minion")
 	}
-	if got := []string{old.Begin("run 1"), old.Begin("run 1"), other.Begin("run 1")}; got[0]+got[1]+got[2] != "" {
+	if got := []string{
+		old.RecordStart("run 1"), old.RecordStart("run 1"), other.RecordStart("run 1"),
+	}; got[0]+got[1]+got[2] != "" {
 		t.Errorf("Begin(run 1) = %q, want no other name for any call", got)
 	}
 	renamed.recordMinionName(true)
-	if got := old.Renamed(); got != "web-9" || renamed.Renamed() != "" {
+	if got := old.NewName(); got != "web-9" || renamed.NewName() != "" {
 		t.Errorf("Renamed() = %q, want web-9, and empty for the new name", got)
 	}
 	got := []string{
-		renamed.Began("run 1"), renamed.Begin("run 1"),
-		renamed.Began("run 2"), renamed.Begin("run 2"), old.Begin("run 2"),
+		renamed.StartedUnderOldName("run 1"), renamed.RecordStart("run 1"),
+		renamed.StartedUnderOldName("run 2"), renamed.RecordStart("run 2"), old.RecordStart("run 2"),
 	}
 	if fmt.Sprint(got) != "[web-2 web-2   web-9]" {
 		t.Errorf("names that began the runs = %q, want web-2 for run 1 and web-9 for run 2", got)
 	}
 	old.recordMinionName(true) // renamed back
-	if old.Renamed() != "" || renamed.Renamed() != "web-2" {
+	if old.NewName() != "" || renamed.NewName() != "web-2" {
 		t.Error("renaming back to the first name was not detected")
 	}
 	if err := os.Rename(other.keyPath, renamed.keyPath); err != nil { // reinstalled with a new key
 		t.Fatal(err)
 	}
 	renamed.recordMinionName(true)
-	if old.Renamed() != "web-9" {
+	if old.NewName() != "web-9" {
 		t.Error("the rename was not detected after the key changed")
 	}
 }
@@ -72,7 +74,7 @@ func TestMinionDetectsSharedKey(t *testing.T) {
 		a.recordMinionName(true)
 		b.recordMinionName(true)
 	}
-	if a.Renamed()+b.Renamed()+a.Begin("run")+b.Begin("run") != "" {
+	if a.NewName()+b.NewName()+a.RecordStart("run")+b.RecordStart("run") != "" {
 		t.Error("two minions that share a key are treated as one renamed minion")
 	}
 }
@@ -82,7 +84,7 @@ func TestStandbyDrainsAfterRename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, _ := newStandbyFixture(t, 1, printThenExit("hello", 20*time.Second, 7))
-		f.deps.Succession = nil
+		f.deps.Handover = nil
 		minion := newTestMinion(t, dir, "key", "m1")
 		minion.recordMinionName(false)
 		f.deps.Minion = minion
@@ -102,7 +104,7 @@ func TestStandbyDrainsAfterRename(t *testing.T) {
 		target := f.waitForFinalUpdate(t, 1)
 		assertOutput(t, *target, []byte("hello"))
 		f.waitForExit(t, time.Minute)
-		if target.final.Code != 7 || f.targetByRun(2).grants != 0 || renamed.Began("job_1") != "m1" {
+		if target.final.Code != 7 || f.targetByRun(2).grants != 0 || renamed.StartedUnderOldName("job_1") != "m1" {
 			t.Errorf("final = %+v, second run granted %d times, want code 7 under m1 and no grant",
 				target.final, f.targetByRun(2).grants)
 		}
@@ -153,7 +155,7 @@ func TestSessionDeclinesRunStartedUnderOtherName(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
-				newTestMinion(t, dir, "key", "m0").Begin("job_1")
+				newTestMinion(t, dir, "key", "m0").RecordStart("job_1")
 				f := newSessionFixture(t, 1, printThenExit("", 0, 0))
 				f.state.targets[0].entry.AllowOverlap = false
 				f.locker.err = lockErr
@@ -177,11 +179,11 @@ func TestMinionFilesIgnoreStateDir(t *testing.T) {
 	if _, err := os.Stat(stateBaseDir()); os.IsNotExist(err) { // root's state directory is always in /var/lib
 		t.Cleanup(func() { os.Remove(stateBaseDir()) })
 	}
-	opts := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
+	opts := Options{Cluster: "test " + t.Name(), SaltKeyPath: "/k", StateDir: t.TempDir()}
 	old := opts.newMinionRenameTracker()
 	t.Cleanup(func() { os.Remove(old.dir) })
-	opts.Machine, opts.State = "web-9", t.TempDir()
-	if renamed := opts.newMinionRenameTracker(); renamed.dir != old.dir || renamed.dir == opts.State {
+	opts.Machine, opts.StateDir = "web-9", t.TempDir()
+	if renamed := opts.newMinionRenameTracker(); renamed.dir != old.dir || renamed.dir == opts.StateDir {
 		t.Errorf("directories = %s and %s, want them equal and not the state directory", old.dir, renamed.dir)
 	}
 }

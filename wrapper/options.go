@@ -31,29 +31,31 @@ const maxPlaceLength = 4096
 
 // Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
 type Options struct {
-	Launch  string        // the ID of the launch that started this wrapper, 20 digits
-	Machine string        // the name by which the cluster knows this machine
-	Cluster string        // the cluster's UUID
-	URLs    []string      // the gateways to connect to
-	First   []string      // the subset of URLs to dial first
-	Token   string        // allows the wrapper to ask for permission to start the launch's runs
-	Pin     keys.Pin      // identifies the certificate authority of the gateways
-	Window  time.Duration // how long to keep asking for permission to start
-	// Prove signs a handshake with the machine's key, to prove the machine's identity. It is nil if Token is enough.
-	Prove func(transcript []byte) (*wire.IdentityProof, error)
-	// State is the directory for the wrapper's own files, such as its journal, buffered output and wrapper.log.
-	State string
-	// SaltKey is the path of the Salt minion's private key. It is empty unless that key proves the machine's identity.
-	SaltKey string
+	Launch        string        // the ID of the launch that started this wrapper, 20 digits
+	Machine       string        // the name by which the cluster knows this machine
+	Cluster       string        // the cluster's UUID
+	URLs          []string      // the gateways to connect to
+	PreferredURLs []string      // the subset of URLs to dial first
+	Token         string        // allows the wrapper to ask for permission to start the launch's runs
+	Pin           keys.Pin      // identifies the certificate authority of the gateways
+	StartWindow   time.Duration // how long to keep asking for permission to start
+	// ProveIdentity signs a handshake with the machine's key, to prove the machine's identity. It is nil if Token is
+	// enough.
+	ProveIdentity func(transcript []byte) (*wire.IdentityProof, error)
+	// StateDir is the directory for the wrapper's own files, such as its journal, buffered output and wrapper.log.
+	StateDir string
+	// SaltKeyPath is the path of the Salt minion's private key. It is empty unless that key proves the machine's
+	// identity.
+	SaltKeyPath string
 	// LockDir is the directory of the jobs' default lock files. If it is world-writable and the wrapper is root,
 	// LockGuard is a file that only root can open, which serializes the creation of lock files.
 	LockDir, LockGuard string
 
-	// Waits selects a standby wrapper, which connects ahead of time and waits for launches. Launch and Token are then
-	// empty. The remaining fields apply only to a standby wrapper.
-	Waits  bool
-	Place  string        // opaque value from the launcher that selects the launches to receive
-	Spread time.Duration // maximum random delay before the first dial
+	// IsStandby selects a standby wrapper, which connects ahead of time and waits for launches. Launch and Token are
+	// then empty. The remaining fields apply only to a standby wrapper.
+	IsStandby    bool
+	StandbyKey   string        // opaque value from the launcher that selects the launches to receive
+	MaxDialDelay time.Duration // maximum random delay before the first dial
 	// programPath is the path of the sp_wrapper binary, from which this wrapper's replacement is started.
 	programPath string
 	// readyFD is the file descriptor on which this wrapper tells the one it replaces that it is ready, or 0 for none.
@@ -70,7 +72,8 @@ type optionFlags struct {
 	// The values of the other flags, as they were given.
 	urls, pin, identity, key, state string
 
-	// skipKeyParsing limits the check of the private key to the most common problems. Options.Prove then stays nil.
+	// skipKeyParsing limits the check of the private key to the most common problems. Options.ProveIdentity then stays
+	// nil.
 	skipKeyParsing bool
 }
 
@@ -98,24 +101,24 @@ func newLaunchFlags() *optionFlags {
 	f := newOptionFlags(modeLaunch)
 	f.StringVar(&f.opts.Launch, "id", "", "launch id")
 	f.StringVar(&f.opts.Token, "token", "", "start token")
-	f.DurationVar(&f.opts.Window, "window", time.Minute, "start window")
+	f.DurationVar(&f.opts.StartWindow, "window", time.Minute, "start window")
 	return f
 }
 
 // parseWaitSubcommandArgs parses and validates the arguments that follow `sp_wrapper wait`.
 func parseWaitSubcommandArgs(args []string) (*Options, error) {
 	f := newOptionFlags(modeWait)
-	f.opts.Waits = true
-	f.opts.Window = time.Minute
-	f.StringVar(&f.opts.Place, "place", "", "identifies the launches that this wrapper accepts")
-	f.DurationVar(&f.opts.Spread, "spread", 0, "connect after a random delay of up to this long")
+	f.opts.IsStandby = true
+	f.opts.StartWindow = time.Minute
+	f.StringVar(&f.opts.StandbyKey, "place", "", "identifies the launches that this wrapper accepts")
+	f.DurationVar(&f.opts.MaxDialDelay, "spread", 0, "connect after a random delay of up to this long")
 	f.StringVar(&f.opts.programPath, "program", "", "path of this program")
 	f.IntVar(&f.opts.readyFD, "ready", 0, "descriptor to notify once it is waiting")
 	opts, err := f.parseOptions(args, (*Options).validateWaitOptions)
 	if err != nil {
 		return nil, err
 	}
-	if opts.Prove == nil { // --identity is "token", but a standby wrapper has no token
+	if opts.ProveIdentity == nil { // --identity is "token", but a standby wrapper has no token
 		return nil, fmt.Errorf("--identity: %s can't authenticate a standby wrapper (allowed: %s, %s)",
 			identityToken, identitySalt, identityFile)
 	}
@@ -139,7 +142,7 @@ func parseWaitSubcommandArgs(args []string) (*Options, error) {
 	})
 
 	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
-	opts.Prove = func(transcript []byte) (*wire.IdentityProof, error) {
+	opts.ProveIdentity = func(transcript []byte) (*wire.IdentityProof, error) {
 		prove, err := loadIdentityProver(f.identity, f.key)
 		if err != nil {
 			return nil, err
@@ -178,17 +181,17 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 	if f.skipKeyParsing {
 		keyErr = quickValidateKeyFile(f.identity, f.key)
 	} else {
-		opts.Prove, keyErr = loadIdentityProver(f.identity, f.key)
+		opts.ProveIdentity, keyErr = loadIdentityProver(f.identity, f.key)
 	}
 	if err := errors.Join(modeErr, namesErr, urlsErr, pinErr, keyErr); err != nil {
 		return nil, err
 	}
 
-	opts.URLs, opts.First = uniqueAndPreferredURLs(urls)
+	opts.URLs, opts.PreferredURLs = uniqueAndPreferredURLs(urls)
 	opts.Pin = pin
 	if f.identity == identitySalt {
 		var err error
-		if opts.SaltKey, err = filepath.Abs(f.key); err != nil {
+		if opts.SaltKeyPath, err = filepath.Abs(f.key); err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
 	}
@@ -202,7 +205,7 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 // of --state, or "" for the defaults.
 func (o *Options) setDirectories(stateFlag string) error {
 	if stateFlag == "" {
-		o.State = defaultStateDir(o.Cluster, o.Machine)
+		o.StateDir = defaultStateDir(o.Cluster, o.Machine)
 		o.LockDir = "/tmp"
 		if os.Geteuid() == 0 {
 			o.LockGuard = filepath.Join(stateBaseDir(), ".locks")
@@ -214,7 +217,7 @@ func (o *Options) setDirectories(stateFlag string) error {
 	if err != nil {
 		return fmt.Errorf("--state: %w", err)
 	}
-	o.State = dir
+	o.StateDir = dir
 	o.LockDir = dir
 	return nil
 }
@@ -224,8 +227,8 @@ func (o *Options) validateLaunchOptions() error {
 	if _, err := model.ParseLaunchID(o.Launch); err != nil {
 		return fmt.Errorf("--id: %w", err)
 	}
-	if o.Window <= 0 {
-		return fmt.Errorf("--window: %v is not a positive duration", o.Window)
+	if o.StartWindow <= 0 {
+		return fmt.Errorf("--window: %v is not a positive duration", o.StartWindow)
 	}
 	return validateRequiredFlag("token", o.Token)
 }
@@ -233,12 +236,12 @@ func (o *Options) validateLaunchOptions() error {
 // validateWaitOptions validates the options that only `sp_wrapper wait` has.
 func (o *Options) validateWaitOptions() error {
 	switch {
-	case o.Spread < 0 || o.Spread > maxFirstDialDelay:
-		return fmt.Errorf("--spread: %v (allowed: 0s to %v)", o.Spread, maxFirstDialDelay)
+	case o.MaxDialDelay < 0 || o.MaxDialDelay > maxFirstDialDelay:
+		return fmt.Errorf("--spread: %v (allowed: 0s to %v)", o.MaxDialDelay, maxFirstDialDelay)
 	case o.readyFD != 0 && o.readyFD != handoverReadyFD:
 		return fmt.Errorf("--ready: %d (allowed: %d)", o.readyFD, handoverReadyFD)
-	case len(o.Place) > maxPlaceLength:
-		return fmt.Errorf("--place: %d bytes (at most %d)", len(o.Place), maxPlaceLength)
+	case len(o.StandbyKey) > maxPlaceLength:
+		return fmt.Errorf("--place: %d bytes (at most %d)", len(o.StandbyKey), maxPlaceLength)
 	}
 	return nil
 }

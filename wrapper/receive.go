@@ -168,10 +168,10 @@ func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Messa
 	default:
 		// Continue with the output frame that the cluster expects next.
 		attached.acceptsUpdates = true
-		attached.nextSeq = max(msg.Next, 1)
-		attached.ackedSeq = msg.Next
+		attached.nextSeq = max(msg.NextSeq, 1)
+		attached.ackedSeq = msg.NextSeq
 		if run.output != nil {
-			run.output.Ack(msg.Next)
+			run.output.Ack(msg.NextSeq)
 		}
 		if msg.Kill {
 			s.onKillRequest(run, time.Duration(msg.GraceMS)*time.Millisecond)
@@ -184,7 +184,7 @@ func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Messa
 func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	state, knownToCluster := model.ParseTargetState(msg.State)
-	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
+	holdsGrant := run.granted || msg.NextSeq > 0 // only the grant holder is sent a sequence number
 	switch {
 	case !knownToCluster || msg.Done:
 		run.finish()
@@ -223,13 +223,13 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 // message was acknowledged too, it finishes the run.
 func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
-	if run.output != nil && msg.Next > 0 {
-		run.output.Ack(msg.Next)
-		ackedSeq := min(msg.Next, run.output.NextSeq()) // msg.Next may also count the final update
+	if run.output != nil && msg.NextSeq > 0 {
+		run.output.Ack(msg.NextSeq)
+		ackedSeq := min(msg.NextSeq, run.output.NextSeq()) // msg.Next may also count the final update
 		attached.ackedSeq = max(attached.ackedSeq, ackedSeq)
 		attached.nextSeq = max(attached.nextSeq, attached.ackedSeq)
 	}
-	attached.window = cmp.Or(msg.Window, attached.window)
+	attached.window = cmp.Or(msg.AckWindow, attached.window)
 	if msg.Started {
 		run.startedAcked = true
 	}
@@ -245,13 +245,13 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 // onResendRequest handles a gateway's request to send a run's output again, starting at sequence number msg.Next.
 func (s *Session) onResendRequest(l *gatewayLink, attached *runConnectionState, msg *wire.Message) {
 	out := attached.run.output
-	if out == nil || msg.Next == 0 {
+	if out == nil || msg.NextSeq == 0 {
 		return
 	}
-	if msg.Next < attached.ackedSeq || msg.Next > out.NextSeq() {
+	if msg.NextSeq < attached.ackedSeq || msg.NextSeq > out.NextSeq() {
 		return // that frame is already acknowledged, or does not exist
 	}
-	attached.nextSeq = msg.Next
+	attached.nextSeq = msg.NextSeq
 	attached.finalSent = false
 
 	// If one of the run's frames is about to be sent, it is now out of order, so drop it. l.nextItem is what the link

@@ -129,7 +129,7 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 				t.Errorf("%d dials of a node that is not yet known, want 0", n)
 			}
 		})
-		newFileGatewayCache(stateDir).Note([]string{"wss://c", "wss://b"})
+		newFileGatewayCache(stateDir).Save([]string{"wss://c", "wss://b"})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if f.Session.current == nil {
@@ -143,17 +143,17 @@ func TestSessionUsesSharedGateways(t *testing.T) {
 // A wrapper can read the URLs that another one stored. A file with an invalid gateway URL is ignored.
 func TestGatewaysFile(t *testing.T) {
 	file := newFileGatewayCache(t.TempDir())
-	if got := file.Known(); got != nil {
+	if got := file.Load(); got != nil {
 		t.Errorf("Known() = %q before any Note, want nil", got)
 	}
-	file.Note([]string{"wss://10.0.0.2:8889/x", "wss://10.0.0.1:8889/x"})
-	if got := file.Known(); len(got) != 2 || got[0] != "wss://10.0.0.1:8889/x" {
+	file.Save([]string{"wss://10.0.0.2:8889/x", "wss://10.0.0.1:8889/x"})
+	if got := file.Load(); len(got) != 2 || got[0] != "wss://10.0.0.1:8889/x" {
 		t.Errorf("Known() = %q, want both URLs, sorted", got)
 	}
 	if err := os.WriteFile(string(file), []byte("http://10.0.0.1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := file.Known(); got != nil {
+	if got := file.Load(); got != nil {
 		t.Errorf("Known() = %q for an invalid file, want nil", got)
 	}
 }
@@ -218,7 +218,7 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 	s := &Session{current: l}
 	for run, kept := range []bool{true, false} {
 		l.nextItem = &outboundMessage{frame: wire.Frame{Run: 1, Seq: 1}}
-		s.onInboundMessage(inboundMessage{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
+		s.onInboundMessage(inboundMessage{l, &wire.Message{Type: wire.TypeExpect, Run: run, NextSeq: 1}, nil})
 		if (l.nextItem != nil) != kept || l.runs[run].nextSeq != 1 {
 			t.Errorf("rewinding run %d: run 1's frame kept = %v, nextSeq = %d, want only that run at 1",
 				run, l.nextItem != nil, l.runs[run].nextSeq)

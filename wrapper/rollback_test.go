@@ -21,7 +21,7 @@ func TestMachineRefusesRunThatItHasStarted(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			spec := defaultSpec()
 			spec.StartKey = step.key
-			spec.Slot = step.slot
+			spec.TickKey = step.slot
 			spec.Epoch = step.epoch
 			f := newSessionFixture(t, 1, printThenExit("ran", time.Second, 0), spec)
 			f.deps.startedRuns = memory
@@ -44,8 +44,8 @@ func TestRestoredClusterSharesSlotsWithItsOrigin(t *testing.T) {
 	run := func(origin, slot string) (hasRun bool) {
 		synctest.Test(t, func(t *testing.T) {
 			spec := defaultSpec()
-			spec.Origin = origin
-			spec.Slot = slot
+			spec.OriginCluster = origin
+			spec.TickKey = slot
 			spec.Epoch = 7
 			f := newSessionFixture(t, 1, printThenExit("ran", time.Second, 0), spec)
 			f.deps.startedRuns = memoryOf(testCluster)

@@ -53,17 +53,17 @@ type Dependencies struct {
 	Locker   Locker
 	Journal  Journal
 	Executor Executor
-	// Boot returns the time since the machine booted (CLOCK_BOOTTIME).
-	Boot func() time.Duration
-	// Temp creates an unlinked temporary file, for output that doesn't fit in memory.
-	Temp func() (*os.File, error)
+	// TimeSinceBoot returns the time since the machine booted (CLOCK_BOOTTIME).
+	TimeSinceBoot func() time.Duration
+	// CreateTemp creates an unlinked temporary file, for output that doesn't fit in memory.
+	CreateTemp func() (*os.File, error)
 	// Stop receives signals that make the session abandon the runs that it has not started. A signal never ends a
 	// command. Stop may be nil.
 	Stop <-chan os.Signal
 	// Gateways shares gateway URLs between the wrappers on this machine. It may be nil.
 	Gateways GatewayCache
-	// Succession starts the wrapper that replaces a standby wrapper. If it is nil, the wrapper is never replaced.
-	Succession Handover
+	// Handover starts the wrapper that replaces a standby wrapper. If it is nil, the wrapper is never replaced.
+	Handover Handover
 	// Minion tracks the name of the Salt minion that started the wrapper. It is nil if there is no minion, or it is
 	// unknown.
 	Minion MinionTracker
@@ -75,11 +75,11 @@ type Dependencies struct {
 
 // HostInfo describes the wrapper and its host to the gateway.
 type HostInfo struct {
-	BootID string // changes each time the machine boots
-	Host   string // the host name
-	Build  string // the version of sp_wrapper
-	// InitStart is the start time of PID 1, or "" if it is unknown.
-	InitStart string
+	BootID         string // changes each time the machine boots
+	Host           string // the host name
+	WrapperVersion string // the version of sp_wrapper
+	// InitStartTime is the start time of PID 1, or "" if it is unknown.
+	InitStartTime string
 }
 
 // Session is the wrapper's main loop: it connects to a gateway, runs the commands that it is given, and reports them.
@@ -149,7 +149,7 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 		events:            make(chan sessionEvent),
 		chunks:            make(chan outputChunk),
 	}
-	if opts.Waits { // this wrapper is a standby
+	if opts.IsStandby { // this wrapper is a standby
 		s.standby = new(standbyState)
 	}
 	rand.Read(s.secret[:]) // never fails; crypto/rand crashes the process instead

@@ -14,7 +14,7 @@ func TestSessionWaitsForStartDelay(t *testing.T) {
 			f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
 			entry := &f.state.targets[0].entry
 			entry.AllowOverlap = false
-			entry.AfterMS = delay.Milliseconds()
+			entry.StartDelayMS = delay.Milliseconds()
 			entry.StartWindowMS = (delay + time.Minute).Milliseconds()
 			f.start(t)
 			time.Sleep(delay / 2)

@@ -76,12 +76,12 @@ func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
 // onHeartbeatResponse records how long the node wants the wrapper to keep running.
 func (s *standbyState) onHeartbeatResponse(msg *wire.Message, now time.Time) {
-	s.handoverSpread = time.Duration(msg.SpreadMS) * time.Millisecond
-	s.isAskedToStay = msg.Stay
-	if msg.Stay {
+	s.handoverSpread = time.Duration(msg.HandoverSpreadMS) * time.Millisecond
+	s.isAskedToStay = msg.KeepStandby
+	if msg.KeepStandby {
 		s.stayUntil = now.Add(standbyStayTimeout)
 	}
-	if msg.Renew {
+	if msg.ResetIdleTimeout {
 		s.idleSince = now
 	}
 }
@@ -92,31 +92,32 @@ func (s *Session) initStandby() {
 	if s.standby == nil {
 		return
 	}
-	s.standby.startBootTime = s.deps.Boot()
+	s.standby.startBootTime = s.deps.TimeSinceBoot()
 	s.standby.idleSince = s.startedAt
-	if s.opts.Spread > 0 {
-		s.nextDialAt = s.startedAt.Add(rand.N(s.opts.Spread))
+	if s.opts.MaxDialDelay > 0 {
+		s.nextDialAt = s.startedAt.Add(rand.N(s.opts.MaxDialDelay))
 	}
 }
 
 // standbyHelloMessage returns the message that authenticates a pre-started wrapper on a new connection. The message
 // also says whether the wrapper still accepts new runs. The method saves that flag in l.registered.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
-	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
+	msg := s.newMessageWithWrapperIdentity(wire.TypeStandby)
 	l.registered = s.standby.acceptsLaunches()
-	msg.Place = s.opts.Place // the launcher's key that selects which launches this wrapper gets
-	msg.SinceMS = s.standby.startBootTime.Milliseconds()
+	msg.StandbyKey = s.opts.StandbyKey // the launcher's key that selects which launches this wrapper gets
+	msg.StartedAfterBootMS = s.standby.startBootTime.Milliseconds()
 	msg.Done = !l.registered // Done means that the wrapper accepts no more launches
 
-	s.addIdentityProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
+	s.addIdentityProof(msg,
+		wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.ChannelBinding()))
 	return msg
 }
 
 // onStandbyAccepted resumes the wrapper's unfinished runs, once a node has accepted the new connection l.
 func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	// If this wrapper is a successor, tell the old wrapper that it can stop accepting launches.
-	if s.deps.Succession != nil {
-		s.deps.Succession.Ready()
+	if s.deps.Handover != nil {
+		s.deps.Handover.NotifyReady()
 	}
 	for _, run := range s.runs {
 		if l.findAttachedRun(run) == nil && run.needsReporting() {
@@ -164,7 +165,7 @@ func (s *Session) minionNameIfRenamed() string {
 	if s.deps.Minion == nil {
 		return ""
 	}
-	return s.deps.Minion.Renamed()
+	return s.deps.Minion.NewName()
 }
 
 // messageWithRunIdentity returns a copy of msg with the fields that identify the run. Use it for messages that are sent
@@ -250,7 +251,7 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	draining := s.standby != nil && s.standby.draining
 	if draining && l.registered && !l.drainSent {
 		l.drainSent = true
-		l.enqueueRequest(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
+		l.enqueueRequest(&wire.Message{Type: wire.TypeStandby, Done: true}, s.now)
 	}
 }
 
@@ -275,7 +276,7 @@ func (s *Session) noMoreLaunchesExpected() bool {
 // session's loop later calls onSuccessorStartResult with the outcome.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
-	if s.deps.Succession == nil || standby.handoverPending {
+	if s.deps.Handover == nil || standby.handoverPending {
 		return
 	}
 	if s.now.Before(standby.nextHandoverAt) {
@@ -297,7 +298,7 @@ func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	s.log.Info("handing over to a new standby wrapper", "why", reason)
 	standby.handoverPending = true
 	s.wg.Go(func() {
-		err := s.deps.Succession.Start(ctx)
+		err := s.deps.Handover.Start(ctx)
 		select {
 		case s.events <- sessionEvent{kind: eventHandover, err: err}:
 		case <-ctx.Done():
@@ -330,7 +331,7 @@ func (s *Session) reasonToReplaceWrapper() string {
 	}
 	standby.binaryCheckedAt = s.now
 	s.wakeNoLaterThan(s.now.Add(binaryCheckInterval))
-	if s.deps.Succession.Replaced() { // the binary on disk differs from the running one
+	if s.deps.Handover.IsBinaryReplaced() { // the binary on disk differs from the running one
 		return "the program was replaced"
 	}
 	return ""

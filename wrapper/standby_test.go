@@ -103,8 +103,8 @@ type fakeHandover struct {
 	err      error
 }
 
-func (h *fakeHandover) Replaced() bool { return h.replaced.Load() }
-func (h *fakeHandover) Ready()         { h.ready.Add(1) }
+func (h *fakeHandover) IsBinaryReplaced() bool { return h.replaced.Load() }
+func (h *fakeHandover) NotifyReady()           { h.ready.Add(1) }
 func (h *fakeHandover) Start(context.Context) error {
 	time.Sleep(30 * time.Millisecond)
 	h.started.Add(1)
@@ -117,8 +117,8 @@ func newStandbyFixture(t *testing.T, nodes int, script func(p *fakeProcess) int)
 	f.state.targets = nil
 	f.opts.Launch = ""
 	f.opts.Token = ""
-	f.opts.Waits = true
-	f.standby, f.deps.Succession = new(standbyState), handover
+	f.opts.IsStandby = true
+	f.standby, f.deps.Handover = new(standbyState), handover
 	return f, handover
 }
 

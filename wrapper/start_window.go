@@ -24,7 +24,7 @@ func (s *Session) enforceStartDeadlines() {
 	// Until a node has listed the runs, the start window from the command line applies to the whole launch. A
 	// standby wrapper has no such window, because it waits for future launches.
 	if !s.gotRuns && s.standby == nil {
-		remaining := s.opts.Window - s.healthyTime
+		remaining := s.opts.StartWindow - s.healthyTime
 		if s.isStartWindowOver(s.startedAt, remaining) {
 			s.windowExpired = true
 		}

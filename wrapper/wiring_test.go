@@ -28,7 +28,7 @@ func printUnsetDependenciesAndExit(deps Dependencies) Dependencies {
 		field      string
 	}{
 		{deps.Executor, "minion"}, {deps.Executor, "stateDir"}, {deps.Journal, "bootID"}, {deps.Locker, "dir"},
-		{deps.Succession, "path"}, {deps.Succession, "args"},
+		{deps.Handover, "path"}, {deps.Handover, "args"},
 	} {
 		if reflect.Indirect(reflect.ValueOf(part.dependency)).FieldByName(part.field).IsZero() {
 			unset = append(unset, fmt.Sprintf("%T.%s", part.dependency, part.field))
@@ -81,8 +81,8 @@ func TestBinaryDescribesItsHost(t *testing.T) {
 	hello := machine.gateway.node.lastHello
 	host, _ := os.Hostname()
 	_, initErr := procfs.ReadStat(1) // hidepid conceals it
-	hasInitStart := hello.InitStart != model.UnknownInitStart || initErr != nil
-	if hello.BootID != procfs.BootID() || hello.Host != host || hello.Build == "" || !hasInitStart {
+	hasInitStart := hello.PID1Start != model.UnknownPID1Start || initErr != nil
+	if hello.BootID != procfs.BootID() || hello.Host != host || hello.WrapperVersion == "" || !hasInitStart {
 		t.Errorf("hello = %+v, want the boot ID, host name, version and start time of init", hello)
 	}
 }

@@ -96,23 +96,24 @@ func (b *updateBatcher) recordReportOutcome(err error) {
 }
 
 // Backlog returns the updates that wait for their turn, by run number. Time without a leader doesn't count.
-func (g *Gateway) Backlog() map[uint64]backlog.Share {
+func (g *Gateway) Backlog() map[uint64]backlog.JobBacklog {
 	b := g.batcher
 	b.mu.Lock()
 	targets := b.queue.all()
 	workingSince := b.workingSince
 	b.mu.Unlock()
-	if contactAge, hasLeader := g.cfg.Contact(); workingSince.IsZero() || !hasLeader || contactAge > backlog.MinAge {
+	if contactAge, hasLeader := g.cfg.LeaderContact(); workingSince.IsZero() || !hasLeader ||
+		contactAge > backlog.MinAge {
 		return nil
 	}
 
-	shares := map[uint64]backlog.Share{}
+	shares := map[uint64]backlog.JobBacklog{}
 	for _, target := range targets {
 		target.session.mu.Lock()
 		age := min(time.Since(target.waitingSince), time.Since(workingSince))
 		target.session.mu.Unlock()
 		if run := target.ref.Run; age >= backlog.MinAge {
-			shares[run] = shares[run].Plus(backlog.Share{Machines: 1, UpdateAge: age, OldestRun: run})
+			shares[run] = shares[run].Plus(backlog.JobBacklog{Machines: 1, UpdateAge: age, OldestRun: run})
 		}
 	}
 	return shares

@@ -27,7 +27,7 @@ func TestSessionSurvivesLeaderOutage(t *testing.T) {
 		}
 		for range 12 {
 			time.Sleep(5 * time.Second)
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 			c.expectMessage(wire.TypeBeat)
 		}
 		if s := gw.gateway.Stats(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
@@ -72,7 +72,7 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 		c = gw.mustDial()
 		leader.setBeforeCommit(nil)
 		c.send(newResume(testRef, "a"))
-		if m := c.expectMessage(wire.TypeResumed); m.Next != 3 {
+		if m := c.expectMessage(wire.TypeResumed); m.NextSeq != 3 {
 			t.Fatalf("resumed = %+v, want Next 3", m)
 		}
 		leader.setFault(func(op string) (bool, bool) { return false, false })
@@ -101,7 +101,7 @@ func TestBackpressureBlocksOnlyOneSession(t *testing.T) {
 		for i, c := range []*testClient{busy, quiet} {
 			c.send(newHello(testLaunch, []string{"web-1", "web-2"}[i], "a"))
 			c.expectMessage(wire.TypeRuns)
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 			c.expectMessage(wire.TypeGrant)
 		}
 		sendDone := make(chan struct{})
@@ -193,7 +193,7 @@ func TestNonReadingPeerIsDisconnected(t *testing.T) {
 		other := gw.mustDial()
 		other.send(newHello(testLaunch, "web-2", "b"))
 		other.expectMessage(wire.TypeRuns)
-		other.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		other.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 		other.expectMessage(wire.TypeGrant)
 		start := time.Now()
 		for seq := uint64(1); seq <= 100; seq++ {
@@ -221,7 +221,7 @@ func TestBatchesAreFairBetweenTargets(t *testing.T) {
 			c := gw.mustDial()
 			c.send(newHello(testLaunch, machine, machine))
 			c.expectMessage(wire.TypeRuns)
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 			c.expectMessage(wire.TypeGrant)
 			clients = append(clients, c)
 		}
@@ -261,7 +261,7 @@ func TestRepeatedUpdatesAreNotForwarded(t *testing.T) {
 		calls := leader.callCount("report")
 		for range 1000 {
 			c.sendOutput(1, "x")
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 			c.expectMessage(wire.TypeBeat)
 		}
 		synctest.Wait()

@@ -65,14 +65,14 @@ func (l *benchLeader) Report(_ context.Context, reports []model.Report) ([]model
 			}
 		}
 		l.next[r.Ref] = next
-		responses[i] = model.ReportResponse{Ref: r.Ref, Next: next, Started: true}
+		responses[i] = model.ReportResponse{Ref: r.Ref, NextSeq: next, Started: true}
 	}
 	return responses, nil
 }
 
-func (l *benchLeader) Lock(context.Context, model.LockRefusal) error                     { return nil }
+func (l *benchLeader) ReportLockRefusal(context.Context, model.LockRefusal) error        { return nil }
 func (l *benchLeader) ConfirmRunning(context.Context, []model.TargetRef) error           { return nil }
-func (l *benchLeader) Heard(context.Context, []model.TargetRef) error                    { return nil }
+func (l *benchLeader) ReportHeartbeats(context.Context, []model.TargetRef) error         { return nil }
 func (l *benchLeader) Verify(context.Context, string, *wire.IdentityProof, []byte) error { return nil }
 
 const benchWindow = 16
@@ -88,7 +88,7 @@ func BenchmarkAckedUpdates(b *testing.B) {
 		leader := newBenchLeader(time.Millisecond)
 		addr := serveTCP(b, leader)
 		conns := dialAll(b, addr, sessions, func(c *testClient) { c.obtainGrant() })
-		runUpdateBenchmark(b, conns, func(m *wire.Message) uint64 { return m.Next })
+		runUpdateBenchmark(b, conns, func(m *wire.Message) uint64 { return m.NextSeq })
 		b.ReportMetric(float64(b.N)/float64(leader.calls.Load()), "words/call")
 	})
 	b.Run("bare", func(b *testing.B) {
@@ -105,12 +105,12 @@ func serveTCP(b *testing.B, leader Leader) string {
 		b.Fatal(err)
 	}
 	g := New(Config{
-		Cluster:  clusterID,
-		Leader:   leader,
-		Tokens:   fakeTokens{},
-		Identity: TrustAllVerifier{},
-		Contact:  noLeaderContact,
-		Limits:   Limits{PerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
+		Cluster:       clusterID,
+		Leader:        leader,
+		Tokens:        fakeTokens{},
+		Identity:      TrustAllVerifier{},
+		LeaderContact: noLeaderContact,
+		Limits:        Limits{SessionsPerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -172,7 +172,7 @@ func dialAll(b *testing.B, addr string, sessions int, setup func(*testClient)) [
 // obtainGrant runs the protocol from the challenge to the grant. It reads synchronously, so the client needs no reader
 // goroutine.
 func (c *testClient) obtainGrant() {
-	for _, m := range []*wire.Message{nil, newHello(testLaunch, "web-1", "a"), {Type: wire.TypeStart, Ask: 1}} {
+	for _, m := range []*wire.Message{nil, newHello(testLaunch, "web-1", "a"), {Type: wire.TypeStart, RequestNum: 1}} {
 		if m != nil {
 			c.send(m)
 		}

@@ -137,7 +137,7 @@ func serveBenchGatewayTLS(t testing.TB) (addr string, pin keys.Pin) {
 	t.Helper()
 	gw := startTLSGateway(t, newBenchLeader(0), func(c *Config) {
 		c.Tokens, c.Identity = fakeTokens{}, TrustAllVerifier{}
-		c.Limits.PerMachine = 1 << 20
+		c.Limits.SessionsPerMachine = 1 << 20
 	})
 	return gw.addr, gw.ring.GatewayCAPin()
 }

@@ -29,10 +29,11 @@ type Leader interface {
 	// single report appears in its response and never fails the whole call. After an error, the updates may or may not
 	// have been committed, so the gateway sends them again.
 	Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error)
-	// Lock records that a command could not start, because another run holds the job's lock on the machine.
-	Lock(ctx context.Context, refusal model.LockRefusal) error
-	// Heard tells the leader which targets have sent a heartbeat since the previous call.
-	Heard(ctx context.Context, refs []model.TargetRef) error
+	// ReportLockRefusal records that a command could not start, because another run holds the job's lock on the
+	// machine.
+	ReportLockRefusal(ctx context.Context, refusal model.LockRefusal) error
+	// ReportHeartbeats tells the leader which targets have sent a heartbeat since the previous call.
+	ReportHeartbeats(ctx context.Context, refs []model.TargetRef) error
 	// ConfirmRunning reports to the leader which of those heartbeats said that the command is still running.
 	ConfirmRunning(ctx context.Context, refs []model.TargetRef) error
 }
@@ -80,59 +81,62 @@ var (
 	errAlreadyServed    = errors.New("Serve was already called")
 )
 
-// Config configures a Gateway. Leader, Contact, Tokens and Identity are required.
+// Config configures a Gateway. Leader, LeaderContact, Tokens and Identity are required.
 type Config struct {
 	Cluster string // the cluster's UUID, which machines sign as part of their proof
 	Node    string // this node's name, sent to each wrapper that connects
 
 	TLS *tls.Config // nil disables TLS, for tests
 
-	Leader   Leader
-	Contact  LeaderContactFunc
-	Tokens   TokenVerifier
-	Identity IdentityVerifier
-	// KeyMark returns a fingerprint of the key that Salt has accepted for a machine, so that the gateway can notice
-	// when the key changes. It must not query a Salt master. KeyMark is nil if no fingerprints are available.
-	KeyMark func(machine string) string
-	// Waiters tracks the standby wrappers on this node, which connect before there is anything to run. If it is nil,
+	Leader        Leader
+	LeaderContact LeaderContactFunc
+	Tokens        TokenVerifier
+	Identity      IdentityVerifier
+	// KeyFingerprint returns a fingerprint of the key that Salt has accepted for a machine, so that the gateway can
+	// notice when the key changes. It must not query a Salt master. KeyFingerprint is nil if no fingerprints are
+	// available.
+	KeyFingerprint func(machine string) string
+	// Standbys tracks the standby wrappers on this node, which connect before there is anything to run. If it is nil,
 	// standby wrappers are rejected.
-	Waiters StandbyRegistry
-	// Reach receives the results of the wrappers' checks of all gateways. If it is nil, no checks are requested.
-	Reach reachRecorder
+	Standbys StandbyRegistry
+	// Reachability receives the results of the wrappers' checks of all gateways. If it is nil, no checks are requested.
+	Reachability reachRecorder
 
 	Limits     Limits
 	Log        *slog.Logger          // nil discards logs
 	Registerer prometheus.Registerer // nil disables metrics
-	// HandshakesQueued is called whenever a connection has had to wait for the CPU. It must not block, and may be nil.
-	HandshakesQueued func()
+	// OnHandshakesQueued is called whenever a connection has had to wait for the CPU. It must not block, and may be
+	// nil.
+	OnHandshakesQueued func()
 }
 
 // Limits bounds the resources that wrappers can use, even if they are broken or hostile. A field that is zero gets a
 // default value.
 type Limits struct {
-	Sessions   int // maximum number of sessions; a session is one wrapper's WebSocket connection
-	Handshakes int // maximum number of connections not yet upgraded to WebSocket; more wait to be accepted
-	PerMachine int // maximum number of sessions that identified as the same machine
-	Runs       int // maximum number of runs on one session
-	Waiting    int // maximum number of concurrent runs on a standby wrapper's session
+	Sessions           int // maximum number of sessions; a session is one wrapper's WebSocket connection
+	Handshakes         int // maximum number of connections not yet upgraded to WebSocket; more wait to be accepted
+	SessionsPerMachine int // maximum number of sessions that identified as the same machine
+	SessionRuns        int // maximum number of runs on one session
+	StandbyRuns        int // maximum number of concurrent runs on a standby wrapper's session
 
-	// Handshake is the timeout for each step of opening a connection: the TLS handshake, the WebSocket upgrade request
-	// and its response.
-	Handshake time.Duration
-	// Hello is how long a newly connected peer has to authenticate. The time starts over if the peer asks to resume a
-	// run and the leader does not respond.
-	Hello time.Duration
-	// Idle is how long a session may stay silent before it is closed. It is raised to three heartbeat intervals if that
-	// is longer. Idle also limits how long a session may wait for room to queue its updates.
-	Idle time.Duration
-	// Write is the timeout for one write.
-	Write time.Duration
-	// Close is the timeout for the WebSocket closing handshake.
-	Close time.Duration
-	// Ask is the timeout for any call to the Leader except Report, and for verifying a token or a machine's identity.
-	Ask time.Duration
-	// Report is the timeout for one Leader.Report call.
-	Report time.Duration
+	// HandshakeTimeout is the timeout for each step of opening a connection: the TLS handshake, the WebSocket upgrade
+	// request and its response.
+	HandshakeTimeout time.Duration
+	// HelloTimeout is how long a newly connected peer has to authenticate. The time starts over if the peer asks to
+	// resume a run and the leader does not respond.
+	HelloTimeout time.Duration
+	// IdleTimeout is how long a session may stay silent before it is closed. It is raised to three heartbeat intervals
+	// if that is longer. IdleTimeout also limits how long a session may wait for room to queue its updates.
+	IdleTimeout time.Duration
+	// WriteTimeout is the timeout for one write.
+	WriteTimeout time.Duration
+	// CloseTimeout is the timeout for the WebSocket closing handshake.
+	CloseTimeout time.Duration
+	// RequestTimeout is the timeout for any call to the Leader except ReportTimeout, and for verifying a token or a
+	// machine's identity.
+	RequestTimeout time.Duration
+	// ReportTimeout is the timeout for one Leader.Report call.
+	ReportTimeout time.Duration
 
 	// Rate and Burst limit how fast a session may send messages. Rate is in units per second, and Burst is in units. A
 	// message costs one unit, plus one per KiB. A request to the leader costs requestCost more.
@@ -148,16 +152,16 @@ type Limits struct {
 	// Outbox limits the messages that are waiting to be written to one session.
 	Outbox int
 
-	// BatchUpdates limits the number of updates in one Report call.
+	// BatchUpdates limits the number of updates in one ReportTimeout call.
 	BatchUpdates int
-	// BatchBytes limits the size of one Report call.
+	// BatchBytes limits the size of one ReportTimeout call.
 	BatchBytes int64
 	// BatchLinger is how long the gateway waits for more updates before it sends a batch that is not full.
 	BatchLinger time.Duration
-	// HeardEvery is how long heartbeats are collected before they are forwarded to the leader.
-	HeardEvery time.Duration
-	// ProveEvery is how often the gateway checks that a standby wrapper's machine still has an accepted key.
-	ProveEvery time.Duration
+	// HeartbeatReportInterval is how long heartbeats are collected before they are forwarded to the leader.
+	HeartbeatReportInterval time.Duration
+	// KeyCheckInterval is how often the gateway checks that a standby wrapper's machine still has an accepted key.
+	KeyCheckInterval time.Duration
 }
 
 // defaultLeaderTimeout is almost as long as a wrapper waits for a silent node. A repeated call needs a new commit, so
@@ -167,29 +171,29 @@ const defaultLeaderTimeout = 9 * time.Second
 // withDefaults returns l with default values in place of zero fields. The defaults are sized for 20,000 sessions.
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		Sessions:       cmp.Or(l.Sessions, 20_000),
-		Handshakes:     cmp.Or(l.Handshakes, 2048),
-		PerMachine:     cmp.Or(l.PerMachine, 1024),
-		Runs:           cmp.Or(l.Runs, 256),
-		Waiting:        cmp.Or(l.Waiting, 4096),
-		Handshake:      cmp.Or(l.Handshake, 10*time.Second),
-		Hello:          cmp.Or(l.Hello, 10*time.Second),
-		Idle:           cmp.Or(l.Idle, 90*time.Second),
-		Write:          cmp.Or(l.Write, 10*time.Second),
-		Close:          cmp.Or(l.Close, time.Second),
-		Ask:            cmp.Or(l.Ask, defaultLeaderTimeout),
-		Report:         cmp.Or(l.Report, defaultLeaderTimeout),
-		Rate:           cmp.Or(l.Rate, 8000),
-		Burst:          cmp.Or(l.Burst, 16_000),
-		SessionUpdates: cmp.Or(l.SessionUpdates, 2048),
-		SessionBytes:   cmp.Or(l.SessionBytes, 2<<20),
+		Sessions:           cmp.Or(l.Sessions, 20_000),
+		Handshakes:         cmp.Or(l.Handshakes, 2048),
+		SessionsPerMachine: cmp.Or(l.SessionsPerMachine, 1024),
+		SessionRuns:        cmp.Or(l.SessionRuns, 256),
+		StandbyRuns:        cmp.Or(l.StandbyRuns, 4096),
+		HandshakeTimeout:   cmp.Or(l.HandshakeTimeout, 10*time.Second),
+		HelloTimeout:       cmp.Or(l.HelloTimeout, 10*time.Second),
+		IdleTimeout:        cmp.Or(l.IdleTimeout, 90*time.Second),
+		WriteTimeout:       cmp.Or(l.WriteTimeout, 10*time.Second),
+		CloseTimeout:       cmp.Or(l.CloseTimeout, time.Second),
+		RequestTimeout:     cmp.Or(l.RequestTimeout, defaultLeaderTimeout),
+		ReportTimeout:      cmp.Or(l.ReportTimeout, defaultLeaderTimeout),
+		Rate:               cmp.Or(l.Rate, 8000),
+		Burst:              cmp.Or(l.Burst, 16_000),
+		SessionUpdates:     cmp.Or(l.SessionUpdates, 2048),
+		SessionBytes:       cmp.Or(l.SessionBytes, 2<<20),
 		// The largest update must always fit, or its session would wait forever.
-		QueuedBytes:  max(cmp.Or(l.QueuedBytes, 128<<20), maxUpdateSize),
-		Outbox:       cmp.Or(l.Outbox, 512),
-		BatchUpdates: cmp.Or(l.BatchUpdates, 1024),
-		BatchBytes:   cmp.Or(l.BatchBytes, 192<<10),
-		BatchLinger:  cmp.Or(l.BatchLinger, time.Millisecond),
-		HeardEvery:   cmp.Or(l.HeardEvery, 500*time.Millisecond),
-		ProveEvery:   cmp.Or(l.ProveEvery, 10*time.Minute),
+		QueuedBytes:             max(cmp.Or(l.QueuedBytes, 128<<20), maxUpdateSize),
+		Outbox:                  cmp.Or(l.Outbox, 512),
+		BatchUpdates:            cmp.Or(l.BatchUpdates, 1024),
+		BatchBytes:              cmp.Or(l.BatchBytes, 192<<10),
+		BatchLinger:             cmp.Or(l.BatchLinger, time.Millisecond),
+		HeartbeatReportInterval: cmp.Or(l.HeartbeatReportInterval, 500*time.Millisecond),
+		KeyCheckInterval:        cmp.Or(l.KeyCheckInterval, 10*time.Minute),
 	}
 }

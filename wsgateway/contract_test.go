@@ -12,7 +12,7 @@ func TestFakeLeaderSatisfiesContract(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.setAllowGaps(true)
 		return leader, model.GrantRequest{
-			Ref: testRef, Sight: model.WrapperInfo{Launch: testLaunch, Machine: "web-1"},
+			Ref: testRef, Wrapper: model.WrapperInfo{Launch: testLaunch, Machine: "web-1"},
 		}
 	})
 }

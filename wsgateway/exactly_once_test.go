@@ -156,14 +156,14 @@ func (w *fakeWrapper) handleMessage(c *testClient, m *wire.Message) error {
 		if !w.holdsGrant {
 			w.execute()
 		}
-		return w.sendFrom(c, max(m.Next, 1))
+		return w.sendFrom(c, max(m.NextSeq, 1))
 	case wire.TypeResumed:
 		w.ended = m.Done
 		if !m.Done {
-			return w.sendFrom(c, m.Next)
+			return w.sendFrom(c, m.NextSeq)
 		}
 	case wire.TypeExpect:
-		return w.sendFrom(c, m.Next)
+		return w.sendFrom(c, m.NextSeq)
 	case wire.TypeAck:
 		return w.handleAck(c, m)
 	}
@@ -180,7 +180,7 @@ func (w *fakeWrapper) handleChallenge(c *testClient) error {
 
 func (w *fakeWrapper) requestGrant(c *testClient) error {
 	w.requestNum++
-	return w.send(c, &wire.Message{Type: wire.TypeStart, Ask: w.requestNum})
+	return w.send(c, &wire.Message{Type: wire.TypeStart, RequestNum: w.requestNum})
 }
 
 func (w *fakeWrapper) execute() {
@@ -226,10 +226,10 @@ func (w *fakeWrapper) fillWindow(c *testClient) error {
 }
 
 func (w *fakeWrapper) handleAck(c *testClient, m *wire.Message) error {
-	if committed := w.leader.nextSeq(w.ref); m.Next > committed {
-		return fmt.Errorf("%d acked, the record has %d", m.Next, committed)
+	if committed := w.leader.nextSeq(w.ref); m.NextSeq > committed {
+		return fmt.Errorf("%d acked, the record has %d", m.NextSeq, committed)
 	}
-	w.acked = max(w.acked, m.Next)
+	w.acked = max(w.acked, m.NextSeq)
 	w.nextSeq = max(w.nextSeq, w.acked)
 	w.ended = m.Ended
 	if w.ended {

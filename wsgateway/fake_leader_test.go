@@ -50,7 +50,7 @@ type fakeTarget struct {
 	remarks     []string
 	deleted     bool   // the replicated state no longer has the target
 	seqLimit    uint64 // updates with this sequence number or higher are not accepted; 0 means no limit
-	deferOutput bool   // responses have Later set
+	deferOutput bool   // responses have RetryLater set
 }
 
 func newFakeLeader(t testing.TB) *fakeLeader {
@@ -175,9 +175,9 @@ func (l *fakeLeader) Resume(_ context.Context, req model.ResumeRequest) (model.R
 	}
 	resp := model.ResumeResponse{State: target.state, Done: target.done}
 	if target.state >= model.Granted && target.nonce == req.Nonce {
-		resp.Winner = true
+		resp.HoldsGrant = true
 		resp.Machine = target.machine
-		resp.Next = target.next
+		resp.NextSeq = target.next
 		resp.Kill = target.kill
 		if target.state == model.Granted {
 			resp.Spec = &model.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
@@ -229,8 +229,8 @@ func (l *fakeLeader) applyReport(report *model.Report) model.ReportResponse {
 	if target.done {
 		target.nonce = model.Nonce{} // a finished target has no grant holder
 	}
-	resp.Later = target.deferOutput
-	resp.Next = target.next
+	resp.RetryLater = target.deferOutput
+	resp.NextSeq = target.next
 	resp.Started = target.started
 	resp.Done = target.done
 	resp.Kill = target.kill && !target.done
@@ -255,7 +255,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *model.Update) {
 	case model.UpdateOutput:
 		target.data.Write(update.Data)
 	case model.UpdateSkip:
-		target.skipped += update.Skipped
+		target.skipped += update.SkippedBytes
 	case model.UpdateResult:
 		target.done = true
 		target.result = *update
@@ -269,7 +269,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *model.Update) {
 	}
 }
 
-func (l *fakeLeader) Lock(_ context.Context, refusal model.LockRefusal) error {
+func (l *fakeLeader) ReportLockRefusal(_ context.Context, refusal model.LockRefusal) error {
 	if commits, responds := l.beginCall("lock"); !commits || !responds {
 		return errNoLeader
 	}
@@ -279,7 +279,7 @@ func (l *fakeLeader) Lock(_ context.Context, refusal model.LockRefusal) error {
 	return nil
 }
 
-func (l *fakeLeader) Heard(_ context.Context, refs []model.TargetRef) error {
+func (l *fakeLeader) ReportHeartbeats(_ context.Context, refs []model.TargetRef) error {
 	if commits, responds := l.beginCall("heard"); !commits || !responds {
 		return errNoLeader
 	}

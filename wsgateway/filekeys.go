@@ -73,10 +73,10 @@ func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []b
 // LocalMachineKeys verifies the identity of simulated machines, which run on a node's own host. It first tries the keys
 // that every node can derive, and then the key files on this host.
 type LocalMachineKeys struct {
-	// Derived computes a machine's public keys. It gives the same result on every node.
-	Derived func(machine string) []ed25519.PublicKey
-	// Made verifies with the key files that older versions of Saltpeter generated on this host.
-	Made FileKeyVerifier
+	// DeriveKeys computes a machine's public keys. It gives the same result on every node.
+	DeriveKeys func(machine string) []ed25519.PublicKey
+	// LegacyKeyFiles verifies with the key files that older versions of Saltpeter generated on this host.
+	LegacyKeyFiles FileKeyVerifier
 }
 
 // Verify checks the machine's signature against the derived keys, and then against its key file.
@@ -84,11 +84,11 @@ func (k LocalMachineKeys) Verify(
 	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
 ) error {
 	if proof != nil && proof.Kind == wire.ProofFileKey {
-		for _, key := range k.Derived(machine) {
+		for _, key := range k.DeriveKeys(machine) {
 			if ed25519.Verify(key, transcript, proof.Signature) {
 				return nil
 			}
 		}
 	}
-	return k.Made.Verify(ctx, machine, proof, transcript)
+	return k.LegacyKeyFiles.Verify(ctx, machine, proof, transcript)
 }

@@ -79,12 +79,13 @@ func TestLocalMachineKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys := LocalMachineKeys{Made: NewFileKeyVerifier(dir), Derived: func(machine string) []ed25519.PublicKey {
-		if machine == "other" {
-			return nil
-		}
-		return []ed25519.PublicKey{public}
-	}}
+	keys := LocalMachineKeys{LegacyKeyFiles: NewFileKeyVerifier(dir),
+		DeriveKeys: func(machine string) []ed25519.PublicKey {
+			if machine == "other" {
+				return nil
+			}
+			return []ed25519.PublicKey{public}
+		}}
 	transcript := []byte("transcript")
 	for name, tc := range map[string]struct {
 		machine string

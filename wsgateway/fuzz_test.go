@@ -29,7 +29,8 @@ func FuzzSession(f *testing.F) {
 	}
 	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameOutput, Seq: 1, Data: []byte("x")},
 		wire.Frame{Kind: wire.FrameOutput, Seq: 3, Data: []byte("y")}))
-	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: 7, Skipped: 9}, `{"type":"result","seq":8}`,
+	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameSkip, Seq: 1, SeqSpan: 7, SkippedBytes: 9},
+		`{"type":"result","seq":8}`,
 		`{"type":"beat","n":1}`))
 	f.Add(encodeMessages(`{"type":"start","ask":2}`, `{"type":"started"}`, `{"type":"declined","code":254}`,
 		`{"type":"locked"}`))

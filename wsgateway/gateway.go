@@ -102,7 +102,7 @@ func New(cfg Config) *Gateway {
 // nil. If the listener fails, Serve shuts down in the same way and returns the listener's error. Serve can be called
 // only once.
 func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
-	if g.cfg.Leader == nil || g.cfg.Contact == nil || g.cfg.Tokens == nil || g.cfg.Identity == nil {
+	if g.cfg.Leader == nil || g.cfg.LeaderContact == nil || g.cfg.Tokens == nil || g.cfg.Identity == nil {
 		return fmt.Errorf("serve wrappers: %w", errIncompleteConfig)
 	}
 	if g.served.Swap(true) {
@@ -245,7 +245,7 @@ func (g *Gateway) unregisterSession(s *session, machine string, targets []*sessi
 func (g *Gateway) reserveMachineSessionSlot(machine string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.sessionsPerMachine[machine] >= g.limits.PerMachine {
+	if g.sessionsPerMachine[machine] >= g.limits.SessionsPerMachine {
 		return false
 	}
 	g.sessionsPerMachine[machine]++
@@ -300,7 +300,7 @@ func (g *Gateway) logRateLimited(level slog.Level, machine, text string, args ..
 // none. The result is a pointer for the optional field wire.Message.LeaderAge, and is never nil.
 func (g *Gateway) millisSinceLeaderContact() *int64 {
 	ms := int64(-1)
-	if age, known := g.cfg.Contact(); known {
+	if age, known := g.cfg.LeaderContact(); known {
 		ms = max(0, age.Milliseconds())
 	}
 	return &ms

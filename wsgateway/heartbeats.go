@@ -38,7 +38,7 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 	// includes the gateways' URLs if they have changed.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastBeat = msg.N // the heartbeat's number
+	s.lastBeat = msg.BeatNum // the heartbeat's number
 	s.beatDue = true
 	urls := *s.gateway.urls.Load()
 	if s.authenticated && urls != s.urls {
@@ -101,7 +101,7 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 		case <-h.added:
 		}
 		// Let more heartbeats accumulate.
-		if !sleep.For(ctx, h.limits.HeardEvery) {
+		if !sleep.For(ctx, h.limits.HeartbeatReportInterval) {
 			return
 		}
 		if err := h.flush(ctx); err != nil && ctx.Err() == nil {
@@ -119,10 +119,10 @@ func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	clear(h.isRunning)
 	h.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask) // Ask is the timeout for calls to the leader
+	ctx, cancel := context.WithTimeout(ctx, h.limits.RequestTimeout) // Ask is the timeout for calls to the leader
 	defer cancel()
 	for chunk := range slices.Chunk(refs, maxHeartbeatsPerCall) {
-		if err := h.leader.Heard(ctx, chunk); err != nil {
+		if err := h.leader.ReportHeartbeats(ctx, chunk); err != nil {
 			return err
 		}
 	}

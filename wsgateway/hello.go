@@ -101,15 +101,15 @@ func parseWrapperInfo(msg *wire.Message) *model.WrapperInfo {
 		return nil
 	}
 	return &model.WrapperInfo{
-		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build,
-		InitStart: msg.InitStart,
+		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.WrapperVersion,
+		PID1Start: msg.PID1Start,
 	}
 }
 
 // hasValidNames reports whether msg has a machine name, and all fields that describe the machine are within
 // maxNameLen.
 func hasValidNames(msg *wire.Message) bool {
-	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build), len(msg.InitStart))
+	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.WrapperVersion), len(msg.PID1Start))
 	return msg.Machine != "" && longest <= maxNameLen
 }
 
@@ -164,7 +164,7 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	case err != nil:
 		s.gateway.log.Debug("no leader response to hello", "launch", s.wrapper.info.Launch.String(), "err", err)
 		return s.askWrapperToRetry(noOrdinal, "no answer from the leader")
-	case len(runs) > s.gateway.limits.Runs:
+	case len(runs) > s.gateway.limits.SessionRuns:
 		return newProtocolViolation("too many runs in one launch")
 	}
 
@@ -192,7 +192,7 @@ func toRunAssignments(runs []model.LaunchedRun) []wire.RunAssignment {
 			State:         r.State.String(),
 			HeartbeatMS:   r.Heartbeat.Milliseconds(),
 			StartWindowMS: r.StartWindow.Milliseconds(),
-			AfterMS:       r.After.Milliseconds(),
+			StartDelayMS:  r.StartDelay.Milliseconds(),
 		}
 	}
 	return entries

@@ -11,11 +11,11 @@ import (
 
 func TestGatewayPassesOnEveryFieldOfHello(t *testing.T) {
 	hello := &wire.Message{
-		Launch: "20261123000000000000", Machine: "m", BootID: "b", Host: "h", Build: "v", InitStart: "1",
+		Launch: "20261123000000000000", Machine: "m", BootID: "b", Host: "h", WrapperVersion: "v", PID1Start: "1",
 	}
 	run := model.LaunchedRun{
 		Ref: model.TargetRef{Run: 1, Target: 2}, Run: "j_1", Job: "j", Lockfile: "/lock", AllowOverlap: true,
-		State: model.Launched, Heartbeat: time.Second, StartWindow: time.Minute, After: time.Second,
+		State: model.Launched, Heartbeat: time.Second, StartWindow: time.Minute, StartDelay: time.Second,
 	}
 	fields.AssertSet(t, run)
 

@@ -79,12 +79,12 @@ type testGateway struct {
 func startGateway(t testing.TB, leader Leader, configure func(*Config)) *testGateway {
 	t.Helper()
 	cfg := Config{
-		Cluster:  clusterID,
-		Node:     "n1",
-		Leader:   &checkingLeader{Leader: leader, t: t, inFlight: map[model.TargetRef]int{}},
-		Tokens:   fakeTokens{},
-		Identity: TrustAllVerifier{},
-		Contact:  func() (time.Duration, bool) { return 42 * time.Millisecond, true },
+		Cluster:       clusterID,
+		Node:          "n1",
+		Leader:        &checkingLeader{Leader: leader, t: t, inFlight: map[model.TargetRef]int{}},
+		Tokens:        fakeTokens{},
+		Identity:      TrustAllVerifier{},
+		LeaderContact: func() (time.Duration, bool) { return 42 * time.Millisecond, true },
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -229,15 +229,15 @@ func (c *testClient) expectMessage(kind wire.Type) *wire.Message {
 	return m
 }
 
-// expectAck reads acks until it gets one with the given Next, and returns that ack.
+// expectAck reads acks until it gets one with the given NextSeq, and returns that ack.
 func (c *testClient) expectAck(next uint64) *wire.Message {
 	c.t.Helper()
 	for {
 		m := c.expectMessage(wire.TypeAck)
-		if m.Next > next {
-			c.t.Fatalf("ack of %d, want %d", m.Next, next)
+		if m.NextSeq > next {
+			c.t.Fatalf("ack of %d, want %d", m.NextSeq, next)
 		}
-		if m.Next == next {
+		if m.NextSeq == next {
 			return m
 		}
 	}
@@ -282,15 +282,15 @@ func nonceFor(wrapperName string) model.Nonce { return sha256.Sum256(secretFor(w
 func newHello(launch model.LaunchID, machine, wrapperName string) *wire.Message {
 	nonce := nonceFor(wrapperName)
 	return &wire.Message{
-		Type:    wire.TypeHello,
-		Version: wire.Version,
-		Launch:  launch.String(),
-		Machine: machine,
-		BootID:  "boot",
-		Host:    "host",
-		Build:   "test",
-		Nonce:   nonce[:],
-		Token:   "token of " + launch.String(),
+		Type:           wire.TypeHello,
+		Version:        wire.Version,
+		Launch:         launch.String(),
+		Machine:        machine,
+		BootID:         "boot",
+		Host:           "host",
+		WrapperVersion: "test",
+		Nonce:          nonce[:],
+		Token:          "token of " + launch.String(),
 	}
 }
 
@@ -304,7 +304,7 @@ func (gw *testGateway) dialWithGrant(wrapperName string) *testClient {
 	c := gw.mustDial()
 	c.send(newHello(testLaunch, "web-1", wrapperName))
 	c.expectMessage(wire.TypeRuns)
-	c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+	c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 	c.expectMessage(wire.TypeGrant)
 	return c
 }

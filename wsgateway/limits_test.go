@@ -33,7 +33,7 @@ func TestSessionLimit(t *testing.T) {
 
 func TestSessionLimitPerMachine(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
-		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.PerMachine = 1 })
+		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.SessionsPerMachine = 1 })
 		first := gw.dialWithGrant("a")
 		second := gw.mustDial()
 		second.send(newHello(testLaunch, "web-1", "b"))
@@ -113,7 +113,7 @@ func TestInvalidOrdinalClosesSession(t *testing.T) {
 			{Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a")},
 		},
 		"number out of range":         {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretFor("a")}},
-		"start of a resumed stranger": {newResume(other, "b"), {Type: wire.TypeStart, Ask: 1}},
+		"start of a resumed stranger": {newResume(other, "b"), {Type: wire.TypeStart, RequestNum: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
@@ -136,7 +136,8 @@ func TestServeRejectsIncompleteConfig(t *testing.T) {
 func TestServeReturnsListenerError(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		g := New(Config{
-			Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: TrustAllVerifier{}, Contact: noLeaderContact,
+			Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: TrustAllVerifier{},
+			LeaderContact: noLeaderContact,
 		})
 		ln := newPipeListener()
 		done := make(chan error)
@@ -164,7 +165,7 @@ func TestGrantRequestsAreRateLimited(t *testing.T) {
 		c := startGateway(t, leader, nil).dialWithGrant("a")
 		start := time.Now()
 		for i := range 5000 {
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: uint32(i + 2)})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: uint32(i + 2)})
 			c.expectMessage(wire.TypeGrant)
 		}
 		if elapsed := time.Since(start); elapsed < 20*time.Second {
@@ -215,15 +216,15 @@ func TestPingsAreRateLimited(t *testing.T) {
 func TestAckOrExpectMatchesEncode(t *testing.T) {
 	for _, m := range []wire.Message{
 		{Type: wire.TypeAck},
-		{Type: wire.TypeAck, Run: 3, Next: 1 << 60, Started: true, Ended: true},
-		{Type: wire.TypeAck, Next: 5, Ended: true},
-		{Type: wire.TypeExpect, Run: 1, Next: 1},
+		{Type: wire.TypeAck, Run: 3, NextSeq: 1 << 60, Started: true, Ended: true},
+		{Type: wire.TypeAck, NextSeq: 5, Ended: true},
+		{Type: wire.TypeExpect, Run: 1, NextSeq: 1},
 	} {
 		want, err := wire.Encode(&m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		msg := ackOrResendRequest{kind: m.Type, run: m.Run, next: m.Next, started: m.Started, ended: m.Ended}
+		msg := ackOrResendRequest{kind: m.Type, run: m.Run, next: m.NextSeq, started: m.Started, ended: m.Ended}
 		if got := msg.encode(); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -253,7 +254,7 @@ func TestPlainHTTPFreesHandshakeSlot(t *testing.T) {
 				if tc.readsResponse {
 					go func() { _, _ = io.Copy(io.Discard, conn) }()
 				}
-				time.Sleep(2 * gw.gateway.limits.Handshake)
+				time.Sleep(2 * gw.gateway.limits.HandshakeTimeout)
 				synctest.Wait()
 				if s := gw.gateway.Stats(); s.Handshakes != 0 {
 					t.Errorf("stats = %+v, want no handshake slot in use", s)

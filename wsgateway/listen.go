@@ -32,8 +32,8 @@ func (g *Gateway) newHTTPServer() *http.Server {
 		Protocols:      &protocols,
 		// net/http applies these timeouts separately to the TLS handshake, the request and the response. It clears them
 		// when the connection is upgraded.
-		ReadTimeout:  g.limits.Handshake,
-		WriteTimeout: g.limits.Handshake,
+		ReadTimeout:  g.limits.HandshakeTimeout,
+		WriteTimeout: g.limits.HandshakeTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, connContextKey{}, c)
 		},
@@ -54,8 +54,8 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 
 func (g *Gateway) onHandshakeQueued() {
 	g.batcher.markBusy()
-	if g.cfg.HandshakesQueued != nil {
-		g.cfg.HandshakesQueued()
+	if g.cfg.OnHandshakesQueued != nil {
+		g.cfg.OnHandshakesQueued()
 	}
 }
 

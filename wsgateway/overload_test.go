@@ -26,7 +26,7 @@ func dialMachines(gw *testGateway, leader *fakeLeader, run uint64, machines uint
 		c := gw.mustDial()
 		c.send(newHello(testLaunch, name, "w"))
 		c.expectMessage(wire.TypeRuns)
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 		c.expectMessage(wire.TypeGrant)
 		clients = append(clients, c)
 	}
@@ -48,12 +48,13 @@ func TestLeaderGetsOnlyNewestOfRepeatedRequests(t *testing.T) {
 		leader.setFault(func(string) (bool, bool) { time.Sleep(5 * time.Second); return true, true })
 
 		for ask := range uint32(10) {
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: ask + 1})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: ask + 1})
 		}
 
 		first, second := c.expectMessage(wire.TypeGrant), c.expectMessage(wire.TypeGrant)
-		if calls := leader.callCount("start"); first.Ask != 1 || second.Ask != 10 || calls != 2 {
-			t.Errorf("%d calls answered requests %d and %d, want 2 for 1 and 10", calls, first.Ask, second.Ask)
+		if calls := leader.callCount("start"); first.RequestNum != 1 || second.RequestNum != 10 || calls != 2 {
+			t.Errorf("%d calls answered requests %d and %d, want 2 for 1 and 10", calls, first.RequestNum,
+				second.RequestNum)
 		}
 	})
 }
@@ -72,7 +73,7 @@ func TestOtherUpdatesPassBulkOutput(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				leader := newFakeLeader(t)
 				gw := startGateway(t, leader, func(c *Config) {
-					c.Contact = func() (time.Duration, bool) { return 0, true }
+					c.LeaderContact = func() (time.Duration, bool) { return 0, true }
 				})
 				verbose := dialMachines(gw, leader, 1, 101)
 				other := verbose[0]
@@ -96,7 +97,7 @@ func TestOtherUpdatesPassBulkOutput(t *testing.T) {
 					t.Errorf("backlog = %+v, want only run 1", got)
 				}
 				// The window grows again for those that are served last, and the order is random.
-				hasSmallestWindow := func(c *testClient) bool { return c.expectAck(3).Window == minOutputWindow }
+				hasSmallestWindow := func(c *testClient) bool { return c.expectAck(3).AckWindow == minOutputWindow }
 				if !slices.ContainsFunc(verbose[1:], hasSmallestWindow) {
 					t.Error("no machine got the smallest window")
 				}
@@ -112,7 +113,7 @@ func TestWindowGrowsWithSmallOutput(t *testing.T) {
 		var window uint64
 		for seq := uint64(1); seq <= maxOutputWindow; seq++ {
 			c.sendOutput(seq, "line\n")
-			window = c.expectAck(seq + 1).Window
+			window = c.expectAck(seq + 1).AckWindow
 		}
 
 		if window != maxOutputWindow {
@@ -134,11 +135,11 @@ func TestFullGatewayPostponesOutputAndAnswersHeartbeats(t *testing.T) {
 		c.expectMessage(wire.TypeBeat)
 
 		leader.setFault(nil)
-		if ack := c.expectAck(5); ack.Ended || ack.Window != maxOutputWindow {
+		if ack := c.expectAck(5); ack.Ended || ack.AckWindow != maxOutputWindow {
 			t.Errorf("ack = %+v, want the full window, and no result before its output", ack)
 		}
 		c.send(&wire.Message{Type: wire.TypeBeat})
-		if next := c.expectMessage(wire.TypeExpect).Next; next != 5 {
+		if next := c.expectMessage(wire.TypeExpect).NextSeq; next != 5 {
 			t.Errorf("the gateway asks for frame %d, want 5", next)
 		}
 	})
@@ -147,7 +148,7 @@ func TestFullGatewayPostponesOutputAndAnswersHeartbeats(t *testing.T) {
 func TestChecksOfFleetAreEvenlySpaced(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeader(t)
-		gw := startGateway(t, leader, func(cfg *Config) { cfg.Reach = make(fakeReachRecorder) })
+		gw := startGateway(t, leader, func(cfg *Config) { cfg.Reachability = make(fakeReachRecorder) })
 		gw.gateway.SetURLs([]string{"wss://a", "wss://b", "wss://c"})
 
 		for i, c := range dialMachines(gw, leader, 99, 20) {

@@ -42,7 +42,7 @@ func (s *session) requestCheckIfDue() error {
 	g := s.gateway
 	machine := cmp.Or(s.verifiedMachineName(), s.resumedMachine)
 	numGateways := strings.Count(*g.urls.Load(), ",") + 1
-	if g.cfg.Reach == nil || machine == "" || s.checksLeft > 0 || numGateways < minGatewaysToCheck {
+	if g.cfg.Reachability == nil || machine == "" || s.checksLeft > 0 || numGateways < minGatewaysToCheck {
 		return nil
 	}
 
@@ -84,7 +84,7 @@ func (s *session) handleCheckResult(ctx context.Context, msg *wire.Message) erro
 		return newProtocolViolation("check without request")
 	}
 	s.checksLeft--
-	recorder := s.gateway.cfg.Reach
+	recorder := s.gateway.cfg.Reachability
 	if s.checksLeft > 0 && recorder.UnreachedMajority(msg.Gateways) != nil {
 		return s.requestCheck(checkRetryDelay)
 	}

@@ -27,7 +27,7 @@ func (f fakeReachRecorder) Record(_ context.Context, machine string, dialed []wi
 func startCheckingGateway(t *testing.T) (*testGateway, fakeReachRecorder) {
 	t.Helper()
 	recorded := make(fakeReachRecorder, checkAttempts)
-	gw := startGateway(t, newFakeLeaderWithTarget(t), func(cfg *Config) { cfg.Reach = recorded })
+	gw := startGateway(t, newFakeLeaderWithTarget(t), func(cfg *Config) { cfg.Reachability = recorded })
 	gw.gateway.SetURLs([]string{"wss://a", "wss://b", "wss://c"})
 	return gw, recorded
 }

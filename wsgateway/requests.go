@@ -19,7 +19,7 @@ import (
 //
 // Start requests for different runs are handled concurrently, because a grant expires.
 // For the other requests, the session's reader goroutine waits for the leader's response. The wait has a
-// timeout (Limits.Ask), so heartbeats are still answered in time.
+// timeout (Limits.RequestTimeout), so heartbeats are still answered in time.
 //
 // A message's Run field is an ordinal: a small number that identifies a target on this session only (target.ordinal).
 // Its RunNum field is the run's number in the cluster.
@@ -70,7 +70,7 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 		handler = s.handleResume
 	case wire.TypeLocked:
 		handler = s.handleJobLockConflict
-	case wire.TypeWait:
+	case wire.TypeStandby:
 		handler = s.handleStandbyMessage
 	default:
 		return newProtocolViolation("unexpected message")
@@ -103,7 +103,7 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	}
 
 	// Ask is the number of this request, starting at 1.
-	if msg.Ask == 0 {
+	if msg.RequestNum == 0 {
 		return newMalformedMessageError("start without a number")
 	}
 
@@ -133,7 +133,7 @@ type startRequest struct {
 
 // requestContext limits the time that the session waits for the leader or a Salt master.
 func (s *session) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.gateway.limits.Ask)
+	return context.WithTimeout(ctx, s.gateway.limits.RequestTimeout)
 }
 
 // retryAfterLeaderError asks the wrapper to repeat a request about the target that the leader has not answered.
@@ -181,12 +181,12 @@ func (s *session) requestStartGrant(
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Start(ctx, model.GrantRequest{
-		Sight: wrapper.info, // who is asking
-		Ref:   target.ref,
-		Nonce: wrapper.nonce,
-		Ask:   msg.Ask,
+		Wrapper:    wrapper.info, // who is asking
+		Ref:        target.ref,
+		Nonce:      wrapper.nonce,
+		RequestNum: msg.RequestNum,
 
-		HasReloaded: msg.HasReloaded,
+		MinionReloaded: msg.MinionReloaded,
 	})
 	if err == nil && resp.Granted && resp.Spec == nil {
 		err = errGrantWithoutSpec
@@ -195,13 +195,13 @@ func (s *session) requestStartGrant(
 		return s.retryAfterLeaderError(target, err)
 	}
 
-	if resp.After > 0 {
+	if resp.RetryAfter > 0 {
 		// The job staggers its starts across machines, or the leader is busy.
 		return s.send(&wire.Message{
 			Type:    wire.TypeRetry,
 			Run:     msg.Run,
 			Text:    "it is not this machine's turn yet",
-			AfterMS: resp.After.Milliseconds() + 1, // round up
+			AfterMS: resp.RetryAfter.Milliseconds() + 1, // round up
 		})
 	}
 
@@ -220,7 +220,7 @@ func (s *session) requestStartGrant(
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
 	// A new grant is handled like a resume of a target whose command has not started yet.
 	granted := &model.ResumeResponse{State: model.Granted, Spec: resp.Spec, Kill: resp.Kill}
-	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.Ask, granted)
+	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.RequestNum, granted)
 }
 
 // handleResume responds to a wrapper that has reconnected and wants to continue a run. The message contains the
@@ -248,7 +248,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	}
 
 	runExists := !resp.Unknown
-	isGrantHolder := runExists && resp.Winner
+	isGrantHolder := runExists && resp.HoldsGrant
 	if !isGrantHolder {
 		return s.respondToFailedResume(target, &resp)
 	}
@@ -259,14 +259,14 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if info := parseWrapperInfo(msg); info != nil {
 		target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 	}
-	return s.recordAndSendStartGrant(target, nonce, msg.Ask, &resp)
+	return s.recordAndSendStartGrant(target, nonce, msg.RequestNum, &resp)
 }
 
 // respondToFailedResume responds to a wrapper that tried to resume a target without having permission to run it.
 func (s *session) respondToFailedResume(target *sessionTargetState, resp *model.ResumeResponse) error {
 	// Allow one failure for each run that a session may have.
 	s.failedResumes++
-	if s.failedResumes > s.gateway.limits.Runs {
+	if s.failedResumes > s.gateway.limits.SessionRuns {
 		return newProtocolViolation("too many failed resume requests")
 	}
 
@@ -286,7 +286,7 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *model.
 }
 
 // recordAndSendStartGrant records that this session's wrapper may run the target's command, and then tells the wrapper.
-// requestNum identifies the wrapper's request, and is echoed in the Ask field of a "grant" message.
+// requestNum identifies the wrapper's request, and is echoed in the RequestNum field of a "grant" message.
 func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce model.Nonce, requestNum uint32, resp *model.ResumeResponse,
 ) error {
@@ -298,7 +298,7 @@ func (s *session) recordAndSendStartGrant(
 	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.recordGrantLocked(target, nonce, resp.Next)
+	s.recordGrantLocked(target, nonce, resp.NextSeq)
 
 	// If the command has not started, send the grant.
 	kill := resp.Kill || target.killCommitted
@@ -306,19 +306,19 @@ func (s *session) recordAndSendStartGrant(
 	if notStartedYet {
 		target.killSent = kill
 		return s.sendLocked(&wire.Message{
-			Type:  wire.TypeGrant,
-			Run:   target.ordinal,
-			Ask:   requestNum,
-			Spec:  resp.Spec,
-			Kill:  kill,
-			State: resp.State.String(),
-			Next:  target.nextSeq,
+			Type:       wire.TypeGrant,
+			Run:        target.ordinal,
+			RequestNum: requestNum,
+			Spec:       resp.Spec,
+			Kill:       kill,
+			State:      resp.State.String(),
+			NextSeq:    target.nextSeq,
 		})
 	}
 
 	// Otherwise tell the wrapper which update to continue with.
 	resumed := &wire.Message{
-		Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq,
+		Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), NextSeq: target.nextSeq,
 	}
 	if err := s.sendLocked(resumed); err != nil {
 		return err
@@ -368,7 +368,8 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
-	err = s.gateway.cfg.Leader.Lock(ctx, model.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
+	err = s.gateway.cfg.Leader.ReportLockRefusal(ctx,
+		model.LockRefusal{Wrapper: wrapper.info, Ref: target.ref, Text: msg.Text})
 	if err != nil {
 		return s.retryAfterLeaderError(target, err)
 	}

@@ -62,7 +62,7 @@ func TestHelloRejectsStolenCredentials(t *testing.T) {
 		if resp := c.expectMessage(wire.TypeRefused); !resp.Final {
 			t.Errorf("%s: rejection = %+v, want it final", name, resp)
 		}
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 		c.expectClosed(websocket.StatusPolicyViolation)
 	}
 	assertRejected("recorded on another connection", func(*tlsClient) *wire.Message { return validHello })

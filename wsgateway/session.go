@@ -158,14 +158,14 @@ func (s *session) sendChallenge() error {
 		return err
 	}
 	return s.send(&wire.Message{
-		Type:      wire.TypeChallenge,
-		Versions:  []int{wire.Version},
-		Cluster:   s.gateway.cfg.Cluster,
-		Node:      s.gateway.cfg.Node,
-		Challenge: s.challenge[:],
-		LeaderAge: s.gateway.millisSinceLeaderContact(),
-		Waits:     s.gateway.standbyEnabled(),
-		Window:    minOutputWindow,
+		Type:           wire.TypeChallenge,
+		Versions:       []int{wire.Version},
+		Cluster:        s.gateway.cfg.Cluster,
+		Node:           s.gateway.cfg.Node,
+		Challenge:      s.challenge[:],
+		LeaderAge:      s.gateway.millisSinceLeaderContact(),
+		AcceptsStandby: s.gateway.standbyEnabled(),
+		AckWindow:      minOutputWindow,
 	})
 }
 
@@ -175,7 +175,7 @@ func (s *session) resetAuthDeadline() error {
 	if s.authenticated {
 		return nil
 	}
-	authTimeout := s.gateway.limits.Hello
+	authTimeout := s.gateway.limits.HelloTimeout
 	if err := s.conn.SetReadDeadline(time.Now().Add(authTimeout)); err != nil {
 		return errPeerClosed
 	}
@@ -199,7 +199,7 @@ func (s *session) waitUntilReadyToRead() error {
 
 	now := time.Now()
 	const minIdleHeartbeats = 3 // a peer with slow heartbeats may stay silent for this many intervals
-	idleTimeout := max(s.gateway.limits.Idle, minIdleHeartbeats*s.heartbeatInterval)
+	idleTimeout := max(s.gateway.limits.IdleTimeout, minIdleHeartbeats*s.heartbeatInterval)
 	// Setting a deadline costs a timer operation, so do it only after a quarter of the timeout has passed.
 	if s.authenticated && now.Sub(s.deadlineSetAt) > idleTimeout/4 {
 		s.deadlineSetAt = now
@@ -218,7 +218,7 @@ func (s *session) hasTooManyUnackedUpdates() bool {
 
 func (s *session) waitForFewerUnackedUpdates() error {
 	s.gateway.metrics.backpressureWaits.Inc()
-	timeout := time.NewTimer(s.gateway.limits.Idle)
+	timeout := time.NewTimer(s.gateway.limits.IdleTimeout)
 	defer timeout.Stop()
 	for s.hasTooManyUnackedUpdates() {
 		select {

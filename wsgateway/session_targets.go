@@ -27,10 +27,10 @@ func (s *session) findOrAddTarget(ordinal int, ref model.TargetRef) (*sessionTar
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	tooManyRuns := ordinal >= s.gateway.limits.Runs
+	tooManyRuns := ordinal >= s.gateway.limits.SessionRuns
 	if s.standby != nil {
 		// A standby session may have twice its limit of concurrent runs, because some targets may already be finished.
-		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.Waiting
+		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.StandbyRuns
 	}
 	if tooManyRuns {
 		return nil, newProtocolViolation("too many runs on one session")
@@ -121,7 +121,7 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 		Launch:    launch,
 		Machine:   standby.info.Machine,
 		BootID:    standby.info.BootID,
-		InitStart: standby.info.InitStart,
+		PID1Start: standby.info.PID1Start,
 		Host:      standby.info.Host,
 		Version:   standby.info.Version,
 	}

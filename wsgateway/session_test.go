@@ -30,8 +30,9 @@ func TestSessionFromHelloToResult(t *testing.T) {
 			runs[0].HeartbeatMS != 5000 || runs[0].StartWindowMS != 60_000 {
 			t.Fatalf("runs = %+v, want launched run 7, target 3, heartbeat 5s and start window 60s", runs)
 		}
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
-		if g := c.expectMessage(wire.TypeGrant); g.Ask != 4 || g.Spec == nil || g.Spec.Command != "true" || g.Kill {
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 4})
+		if g := c.expectMessage(wire.TypeGrant); g.RequestNum != 4 || g.Spec == nil || g.Spec.Command != "true" ||
+			g.Kill {
 			t.Fatalf("grant = %+v, want Ask 4, command true and no kill", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStarted, PID: 12})
@@ -40,7 +41,7 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		}
 		c.sendOutput(1, "one ")
 		c.sendOutput(2, "two\xff")
-		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, Covers: 4, Skipped: 99})
+		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, SeqSpan: 4, SkippedBytes: 99})
 		c.send(&wire.Message{Type: wire.TypeRemark, Text: "slow disk"})
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 7, Code: 3, Cause: "exit"})
 		if a := c.expectAck(8); !a.Ended {
@@ -103,7 +104,7 @@ func TestResumeAfterRejectedHello(t *testing.T) {
 		c.send(m)
 		c.expectMessage(wire.TypeRefused)
 		c.send(newResume(testRef, "a"))
-		if got := c.expectMessage(wire.TypeResumed); got.Next != 5 || got.State != "started" {
+		if got := c.expectMessage(wire.TypeResumed); got.NextSeq != 5 || got.State != "started" {
 			t.Fatalf("resumed = %+v, want Next 5 and state started", got)
 		}
 	})
@@ -168,7 +169,7 @@ func TestUnauthenticatedPeerTimesOut(t *testing.T) {
 		message  *wire.Message
 		noLeader bool
 	}{
-		"heartbeats":                     {message: &wire.Message{Type: wire.TypeBeat, N: 1}},
+		"heartbeats":                     {message: &wire.Message{Type: wire.TypeBeat, BeatNum: 1}},
 		"a secret that is nobody's":      {message: newResume(testRef, "nobody")},
 		"a secret that nobody can judge": {message: newResume(testRef, "nobody"), noLeader: true},
 	} {
@@ -182,7 +183,7 @@ func TestUnauthenticatedPeerTimesOut(t *testing.T) {
 				start := time.Now()
 				for range 9 {
 					time.Sleep(time.Second)
-					c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+					c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 				}
 				c.expectClosed(websocket.StatusPolicyViolation)
 				if elapsed := time.Since(start); elapsed != 10*time.Second {
@@ -198,7 +199,7 @@ func TestIdleTimeoutScalesWithHeartbeat(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		c := startGateway(t, newFakeLeaderWithTarget(t), nil).dialWithGrant("a")
 		for range 10 {
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 1, AfterMS: 120_000})
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1, AfterMS: 120_000})
 			c.expectMessage(wire.TypeBeat)
 			time.Sleep(2 * time.Minute)
 		}
@@ -245,8 +246,8 @@ func TestIdleSessionTimesOut(t *testing.T) {
 		c := gw.dialWithGrant("a")
 		for range 60 {
 			time.Sleep(5 * time.Second)
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 9})
-			if m := c.expectMessage(wire.TypeBeat); m.N != 9 || *m.LeaderAge != 42 {
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 9})
+			if m := c.expectMessage(wire.TypeBeat); m.BeatNum != 9 || *m.LeaderAge != 42 {
 				t.Fatalf("heartbeat = %+v, want N 9 and LeaderAge 42", m)
 			}
 		}
@@ -268,7 +269,7 @@ func TestHeartbeatResponseIncludesGatewayURLs(t *testing.T) {
 		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
 		unauthenticated, c := gw.mustDial(), gw.dialWithGrant("a")
 		receivedURLs := func(c *testClient) string {
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 			return c.expectMessage(wire.TypeBeat).URLs
 		}
 		gw.gateway.SetURLs([]string{"wss://a:1", "wss://b:1"})
@@ -301,7 +302,7 @@ func TestSlowCommitsOfGrantsOverlap(t *testing.T) {
 		start := time.Now()
 
 		for run := range runs {
-			c.send(&wire.Message{Type: wire.TypeStart, Run: run, Ask: 1})
+			c.send(&wire.Message{Type: wire.TypeStart, Run: run, RequestNum: 1})
 		}
 		for range runs {
 			c.expectMessage(wire.TypeGrant)
@@ -320,18 +321,18 @@ func TestGrantRequiresLeaderResponse(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		gw := startGateway(t, leader, nil)
 		c := gw.dialWithGrant("a")
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 2})
-		if m := c.expectMessage(wire.TypeGrant); m.Ask != 2 || leader.callCount("start") != 2 {
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 2})
+		if m := c.expectMessage(wire.TypeGrant); m.RequestNum != 2 || leader.callCount("start") != 2 {
 			t.Fatalf("grant = %+v after %d start calls, want Ask 2 after 2", m, leader.callCount("start"))
 		}
 		leader.setFault(func(string) (bool, bool) { return true, false })
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 3})
 		c.expectMessage(wire.TypeRetry)
 		c.send(newResume(testRef, "a"))
 		c.expectMessage(wire.TypeRetry)
 		leader.setFault(nil)
 		leader.withTarget(testRef, func(target *fakeTarget) { target.state = model.Started })
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 4})
 		if m := c.expectMessage(wire.TypeRefused); !m.Final {
 			t.Fatalf("rejection = %+v, want it final", m)
 		}
@@ -346,18 +347,18 @@ func TestSecondWrapperIsRejected(t *testing.T) {
 		second := gw.mustDial()
 		second.send(newHello(testLaunch, "web-1", "b"))
 		second.expectMessage(wire.TypeRuns)
-		second.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		second.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 		if m := second.expectMessage(wire.TypeRefused); !m.Final || m.Text == "" {
 			t.Fatalf("rejection = %+v, want it final with a reason", m)
 		}
 		// The second wrapper's heartbeats must not count for the grant holder.
-		second.send(&wire.Message{Type: wire.TypeBeat, N: 1, Running: []int{0}})
+		second.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1, Running: []int{0}})
 		second.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
 		if leader.heartbeatCount(testRef) != 0 || len(leader.running) > 0 {
 			t.Fatal("the rejected wrapper's heartbeat was counted for the target")
 		}
-		holder.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+		holder.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 		holder.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
 		if got := leader.heartbeatCount(testRef); got != 1 {
@@ -383,18 +384,18 @@ func TestResume(t *testing.T) {
 		rejectsUpdates bool // an update after the resume closes the session
 	}{
 		"started": {
-			state: model.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5},
+			state: model.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", NextSeq: 5},
 		},
 		"granted": {
-			state: model.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8},
+			state: model.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", NextSeq: 5, RequestNum: 8},
 		},
 		"granted, killed": {
 			state: model.Granted,
 			kill:  true,
-			want:  wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8, Kill: true},
+			want:  wire.Message{Type: wire.TypeGrant, State: "granted", NextSeq: 5, RequestNum: 8, Kill: true},
 		},
 		"back after 253": {
-			state: model.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5},
+			state: model.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", NextSeq: 5},
 		},
 		"final update is known": {
 			state:          model.OK,
@@ -444,7 +445,7 @@ func TestResume(t *testing.T) {
 				})
 				c := startGateway(t, leader, nil).mustDial()
 				m := &wire.Message{
-					Type: wire.TypeResume, RunNum: testRef.Run, Target: testRef.Target, Secret: secret, Ask: 8,
+					Type: wire.TypeResume, RunNum: testRef.Run, Target: testRef.Target, Secret: secret, RequestNum: 8,
 				}
 				if tc.request != nil {
 					m.Secret = tc.request.Secret
@@ -460,7 +461,7 @@ func TestResume(t *testing.T) {
 					c.expectClosed(websocket.StatusPolicyViolation)
 					return
 				}
-				if a := c.expectMessage(wire.TypeAck); a.Next != 6 {
+				if a := c.expectMessage(wire.TypeAck); a.NextSeq != 6 {
 					t.Fatalf("ack = %+v, want Next 6", a)
 				}
 			})
@@ -495,7 +496,7 @@ func TestResumeRejectsInvalidSecretLength(t *testing.T) {
 func TestFailedResumesAreLimited(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
-		c := startGateway(t, leader, func(c *Config) { c.Limits.Runs = 8 }).mustDial()
+		c := startGateway(t, leader, func(c *Config) { c.Limits.SessionRuns = 8 }).mustDial()
 		for range 9 {
 			c.send(&wire.Message{Type: wire.TypeResume, RunNum: 99, Secret: secretFor("x")})
 		}
@@ -532,7 +533,7 @@ func TestResumeSupersedesOlderSession(t *testing.T) {
 // The batcher revokes a grant while the session's reader handles a message. This test needs the race detector.
 func TestMessageDuringRejectionOfUpdates(t *testing.T) {
 	for name, msg := range map[string]*wire.Message{
-		"start":  {Type: wire.TypeStart, Ask: 1},
+		"start":  {Type: wire.TypeStart, RequestNum: 1},
 		"locked": {Type: wire.TypeLocked},
 		"hello":  newHello(testLaunch, "web-1", "a"),
 	} {
@@ -571,11 +572,11 @@ func TestStartAfterResume(t *testing.T) {
 		m := newResume(testRef, "a")
 		m.Launch, m.Machine = testLaunch.String(), "web-1"
 		c.send(m)
-		if g := c.expectMessage(wire.TypeGrant); g.Ask != 0 {
+		if g := c.expectMessage(wire.TypeGrant); g.RequestNum != 0 {
 			t.Fatalf("grant = %+v, want Ask 0", g)
 		}
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
-		if g := c.expectMessage(wire.TypeGrant); g.Ask != 3 {
+		c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 3})
+		if g := c.expectMessage(wire.TypeGrant); g.RequestNum != 3 {
 			t.Fatalf("grant = %+v, want Ask 3", g)
 		}
 	})
@@ -593,7 +594,7 @@ func TestDeclinedAfterRejection(t *testing.T) {
 			c := gw.mustDial()
 			c.send(newHello(testLaunch, "web-1", wrapperName))
 			c.expectMessage(wire.TypeRuns)
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 			c.expectMessage(wire.TypeRefused)
 			c.send(&wire.Message{Type: wire.TypeDeclined, Code: 254, Text: "too late"})
 			m := c.nextMessage()
@@ -646,7 +647,7 @@ func TestLockedIsForwardedToLeader(t *testing.T) {
 			t.Fatalf("ack = %+v, want Ended", m)
 		}
 		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" ||
-			leader.locks[0].Sight.Machine != "web-1" {
+			leader.locks[0].Wrapper.Machine != "web-1" {
 			t.Fatalf("locks = %+v, want one for the target on web-1, held by job_0", leader.locks)
 		}
 		unauthenticated := gw.mustDial()
@@ -676,7 +677,7 @@ func TestKill(t *testing.T) {
 			c.send(newHello(testLaunch, "web-1", "a"))
 			c.expectMessage(wire.TypeRuns)
 			leader.setFault(func(string) (bool, bool) { gw.gateway.Kill(testRef, 0); return true, true })
-			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+			c.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 			if m := c.expectMessage(wire.TypeGrant); !m.Kill {
 				t.Fatalf("grant = %+v, want Kill set", m)
 			}

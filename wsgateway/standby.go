@@ -14,24 +14,24 @@ import (
 // start). The wrapper must still ask for permission to start each command.
 
 // StandbyRegistry tracks the standby wrappers that are connected to this node. The gateway's registry is
-// Config.Waiters.
+// Config.Standbys.
 type StandbyRegistry interface {
-	// Wanted reports whether standby wrappers are enabled.
-	Wanted() bool
-	// Stay reports whether standby wrappers should keep running even if they receive no launches.
-	Stay() bool
-	// Came is called when a standby wrapper has proved its identity and is ready for launches.
-	Came(w StandbyWrapper)
-	// Gone is called when a standby wrapper stops accepting launches. It is called only after Came was called for
+	// IsEnabled reports whether standby wrappers are enabled.
+	IsEnabled() bool
+	// KeepsIdleWrappers reports whether standby wrappers should keep running even if they receive no launches.
+	KeepsIdleWrappers() bool
+	// Add is called when a standby wrapper has proved its identity and is ready for launches.
+	Add(w StandbyWrapper)
+	// Remove is called when a standby wrapper stops accepting launches. It is called only after Add was called for
 	// the same wrapper.
-	Gone(w StandbyWrapper)
+	Remove(w StandbyWrapper)
 }
 
 // StandbyWrapper is a wrapper that was started ahead of time. It is connected to this node and waits for runs to
 // execute.
 type StandbyWrapper interface {
-	// Sight returns the information that the wrapper sent about itself.
-	Sight() model.StandbyInfo
+	// Info returns the information that the wrapper sent about itself.
+	Info() model.StandbyInfo
 	// Launch tells the wrapper to execute the given runs. It returns false if the wrapper definitely did not receive
 	// the message.
 	Launch(id model.LaunchID, runs []model.LaunchedRun) bool
@@ -40,8 +40,8 @@ type StandbyWrapper interface {
 }
 
 const (
-	// maxPlaceLen is the maximum length of wire.Message.Place, in bytes. That field usually holds the path of the
-	// wrapper binary. A waiting wrapper receives a job only if both have the same Place.
+	// maxPlaceLen is the maximum length of wire.Message.StandbyKey, in bytes. That field usually holds the path of the
+	// wrapper binary. A waiting wrapper receives a job only if both have the same StandbyKey.
 	maxPlaceLen = 4096
 	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. A longer silence
 	// suggests that its machine is down.
@@ -79,7 +79,7 @@ type standbyWrapperSession struct {
 	isRenewalDue    atomic.Bool  // the next heartbeat response restarts the wrapper's idle timeout
 }
 
-func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
+func (g *Gateway) standbyEnabled() bool { return g.cfg.Standbys != nil && g.cfg.Standbys.IsEnabled() }
 
 // handleStandbyMessage handles a "wait" message. A wrapper sends one when it is ready for launches, and another with
 // Done set when it stops accepting them. The gateway confirms each with an empty "runs" message.
@@ -145,7 +145,7 @@ func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error 
 		return nil // the wrapper wants no new launches
 	}
 	standby.acceptsLaunches = true
-	s.gateway.cfg.Waiters.Came(standby)
+	s.gateway.cfg.Standbys.Add(standby)
 	return nil
 }
 
@@ -153,22 +153,22 @@ func parseStandbyInfo(msg *wire.Message) (*model.StandbyInfo, error) {
 	switch {
 	case msg.Version != wire.Version:
 		return nil, newProtocolViolation("unsupported protocol version")
-	case !hasValidNames(msg) || len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
+	case !hasValidNames(msg) || len(msg.StandbyKey) > maxPlaceLen || msg.StartedAfterBootMS < 0:
 		return nil, newMalformedMessageError("wait without machine, or too long")
 	}
 	return &model.StandbyInfo{
-		Machine:   msg.Machine,
-		BootID:    msg.BootID,
-		InitStart: msg.InitStart,
-		Host:      msg.Host,
-		Version:   msg.Build,
-		Place:     msg.Place,
-		Since:     time.Duration(msg.SinceMS) * time.Millisecond,
+		Machine:          msg.Machine,
+		BootID:           msg.BootID,
+		PID1Start:        msg.PID1Start,
+		Host:             msg.Host,
+		Version:          msg.WrapperVersion,
+		StandbyKey:       msg.StandbyKey,
+		StartedAfterBoot: time.Duration(msg.StartedAfterBootMS) * time.Millisecond,
 	}, nil
 }
 
-// Sight returns the information that the wrapper sent about itself.
-func (sb *standbyWrapperSession) Sight() model.StandbyInfo { return sb.info }
+// Info returns the information that the wrapper sent about itself.
+func (sb *standbyWrapperSession) Info() model.StandbyInfo { return sb.info }
 
 // Launch sends the runs of a launch to the wrapper. It returns false if they were not sent.
 func (sb *standbyWrapperSession) Launch(id model.LaunchID, runs []model.LaunchedRun) bool {
@@ -187,7 +187,7 @@ func (sb *standbyWrapperSession) Launch(id model.LaunchID, runs []model.Launched
 			activeRuns++
 		}
 	}
-	maxActiveRuns := s.gateway.limits.Waiting
+	maxActiveRuns := s.gateway.limits.StandbyRuns
 	if s.isClosing() || activeRuns > maxActiveRuns {
 		return false
 	}
@@ -205,7 +205,7 @@ func (sb *standbyWrapperSession) Renew() { sb.isRenewalDue.Store(true) }
 func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	if sb.acceptsLaunches {
 		sb.acceptsLaunches = false
-		sb.session.gateway.cfg.Waiters.Gone(sb)
+		sb.session.gateway.cfg.Standbys.Remove(sb)
 	}
 }
 

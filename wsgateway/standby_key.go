@@ -22,7 +22,7 @@ func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	}
 	elapsed := time.Since(sb.keyCheckedAt)
 	retryDue := sb.keyCheckFailed.Load() && elapsed >= keyRetryDelay
-	checkInterval := sb.session.gateway.limits.ProveEvery
+	checkInterval := sb.session.gateway.limits.KeyCheckInterval
 	periodicCheckDue := elapsed >= checkInterval
 	if !retryDue && !periodicCheckDue {
 		return nil
@@ -50,7 +50,7 @@ func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, 
 // recheckKey checks that Salt still accepts the key with which the wrapper proved its identity, and records the result.
 // It returns an error only if the session must be closed.
 func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
-	verifyTimeout := sb.session.gateway.limits.Ask
+	verifyTimeout := sb.session.gateway.limits.RequestTimeout
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	fingerprint := sb.currentKeyFingerprint()
@@ -79,10 +79,10 @@ func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
 
 // currentKeyFingerprint returns the fingerprint of the machine's accepted key, or "" if fingerprints are not available.
 func (sb *standbyWrapperSession) currentKeyFingerprint() string {
-	if sb.session.gateway.cfg.KeyMark == nil {
+	if sb.session.gateway.cfg.KeyFingerprint == nil {
 		return ""
 	}
-	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
+	return sb.session.gateway.cfg.KeyFingerprint(sb.info.Machine)
 }
 
 // hasRunningCommand reports whether the session's wrapper may still be running a command. A command counts as running

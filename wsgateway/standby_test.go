@@ -24,15 +24,15 @@ type fakeRegistry struct {
 	removed  int
 }
 
-func (f *fakeRegistry) Wanted() bool { f.mu.Lock(); defer f.mu.Unlock(); return !f.disabled }
-func (f *fakeRegistry) Stay() bool   { return true }
-func (f *fakeRegistry) Came(wrapper StandbyWrapper) {
+func (f *fakeRegistry) IsEnabled() bool         { f.mu.Lock(); defer f.mu.Unlock(); return !f.disabled }
+func (f *fakeRegistry) KeepsIdleWrappers() bool { return true }
+func (f *fakeRegistry) Add(wrapper StandbyWrapper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.wrappers = append(f.wrappers, wrapper)
 }
 
-func (f *fakeRegistry) Gone(wrapper StandbyWrapper) {
+func (f *fakeRegistry) Remove(wrapper StandbyWrapper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.removed++
@@ -52,14 +52,14 @@ func (f *fakeRegistry) counts() (registered, removed int) {
 
 func newWait(machine string) *wire.Message {
 	return &wire.Message{
-		Type:    wire.TypeWait,
-		Version: wire.Version,
-		Machine: machine,
-		BootID:  "boot",
-		Host:    "host",
-		Build:   "test",
-		Place:   "/bin/w",
-		SinceMS: 5000,
+		Type:               wire.TypeStandby,
+		Version:            wire.Version,
+		Machine:            machine,
+		BootID:             "boot",
+		Host:               "host",
+		WrapperVersion:     "test",
+		StandbyKey:         "/bin/w",
+		StartedAfterBootMS: 5000,
 	}
 }
 
@@ -68,13 +68,13 @@ func startWithStandby(t *testing.T, leader Leader, configure func(*Config)) (*te
 	t.Helper()
 	registry := new(fakeRegistry)
 	gw := startGateway(t, leader, func(c *Config) {
-		c.Waiters = registry
+		c.Standbys = registry
 		if configure != nil {
 			configure(c)
 		}
 	})
 	c := gw.mustDial()
-	if !c.challenge.Waits {
+	if !c.challenge.AcceptsStandby {
 		t.Fatal("the challenge does not advertise standby support")
 	}
 	c.send(newWait("web-1"))
@@ -100,14 +100,14 @@ func newLaunchedRun(n int) (model.LaunchID, model.LaunchedRun) {
 func newStandbyStart(launchMsg *wire.Message, ordinal int) *wire.Message {
 	nonce := nonceFor(launchMsg.Launch)
 	return &wire.Message{
-		Type:   wire.TypeStart,
-		Run:    ordinal,
-		Ask:    1,
-		Launch: launchMsg.Launch,
-		RunNum: launchMsg.Runs[0].RunNum,
-		Target: launchMsg.Runs[0].Target,
-		Nonce:  nonce[:],
-		Text:   "a remark",
+		Type:       wire.TypeStart,
+		Run:        ordinal,
+		RequestNum: 1,
+		Launch:     launchMsg.Launch,
+		RunNum:     launchMsg.Runs[0].RunNum,
+		Target:     launchMsg.Runs[0].Target,
+		Nonce:      nonce[:],
+		Text:       "a remark",
 	}
 }
 
@@ -122,7 +122,9 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 			}
 			return true, true
 		})
-		gw, c, registry := startWithStandby(t, leader, func(c *Config) { c.Limits.Runs, c.Limits.Waiting = 1, 100 })
+		gw, c, registry := startWithStandby(t, leader, func(c *Config) {
+			c.Limits.SessionRuns, c.Limits.StandbyRuns = 1, 100
+		})
 		const runsPerRound = 60
 		for round := range 10 {
 			start := time.Now()
@@ -150,7 +152,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 				for grant != nil && grant.Type == wire.TypeAck {
 					grant = c.nextMessage()
 				}
-				if grant == nil || grant.Type != wire.TypeGrant || grant.Ask != 1 {
+				if grant == nil || grant.Type != wire.TypeGrant || grant.RequestNum != 1 {
 					t.Fatalf("message = %+v, want a grant with Ask 1", grant)
 				}
 			}
@@ -195,7 +197,7 @@ func TestStandbyDuplicateRequestAfterStart(t *testing.T) {
 		registry.wrappers[0].Launch(id, []model.LaunchedRun{run})
 		first := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		second := *first
-		second.Ask = 2
+		second.RequestNum = 2
 		c.send(first)
 		c.expectMessage(wire.TypeGrant)
 		c.send(&second)
@@ -218,7 +220,7 @@ func TestStandbyUnregistersOnDone(t *testing.T) {
 		_, c, registry := startWithStandby(t, newFakeLeader(t), nil)
 		id, run := newLaunchedRun(1)
 		registry.wrappers[0].Launch(id, []model.LaunchedRun{run})
-		c.send(&wire.Message{Type: wire.TypeWait, Done: true})
+		c.send(&wire.Message{Type: wire.TypeStandby, Done: true})
 		c.expectMessage(wire.TypeLaunch) // the launch must precede the response to wait
 		c.expectMessage(wire.TypeRuns)
 		if count, _ := registry.counts(); count != 0 {
@@ -245,8 +247,8 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 		if a := c.expectMessage(wire.TypeAck); !a.Ended {
 			t.Errorf("ack = %+v, want Ended", a)
 		}
-		if lock := leader.locks[0]; lock.Sight.Launch != id || lock.Sight.Machine != "web-1" ||
-			lock.Sight.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
+		if lock := leader.locks[0]; lock.Wrapper.Launch != id || lock.Wrapper.Machine != "web-1" ||
+			lock.Wrapper.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
 			t.Errorf("lock = %+v, want the run's launch, machine, ref and text, and no remark", lock)
 		}
 	})
@@ -286,13 +288,13 @@ func TestStandbyKeyRevocation(t *testing.T) {
 			identity.mu.Unlock()
 			for range 130 {
 				time.Sleep(5 * time.Second)
-				b, err := wire.Encode(&wire.Message{Type: wire.TypeBeat, N: 1})
+				b, err := wire.Encode(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
 				if err != nil || client.ws.Write(t.Context(), websocket.MessageText, b) != nil {
 					break
 				}
 				if m := client.nextMessage(); m == nil {
 					break
-				} else if m.Type != wire.TypeBeat || !m.Stay {
+				} else if m.Type != wire.TypeBeat || !m.KeepStandby {
 					t.Fatalf("message = %+v, want a heartbeat with Stay set", m)
 				}
 			}
@@ -316,7 +318,10 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		fingerprint.Store("accepted")
 		leader := newFakeLeader(t)
 		_, c, registry := startWithStandby(t, leader, func(c *Config) {
-			c.Identity, c.KeyMark = identity, func(string) string { s, _ := fingerprint.Load().(string); return s }
+			c.Identity, c.KeyFingerprint = identity, func(string) string {
+				s, _ := fingerprint.Load().(string)
+				return s
+			}
 		})
 		launchAndStart := func(n int) {
 			launch, run := newLaunchedRun(n)
@@ -386,7 +391,7 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 			change: func(m *wire.Message) { m.Machine = "" }, closeCode: websocket.StatusInvalidFramePayloadData,
 		},
 		"long place": {
-			change:    func(m *wire.Message) { m.Place = strings.Repeat("x", maxPlaceLen+1) },
+			change:    func(m *wire.Message) { m.StandbyKey = strings.Repeat("x", maxPlaceLen+1) },
 			closeCode: websocket.StatusInvalidFramePayloadData,
 		},
 		"after hello": {before: newHello(testLaunch, "web-1", "a"), closeCode: websocket.StatusPolicyViolation},
@@ -395,9 +400,9 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				registry := &fakeRegistry{disabled: tc.disabled}
-				configure := func(cfg *Config) { cfg.Waiters = registry }
+				configure := func(cfg *Config) { cfg.Standbys = registry }
 				client := startGateway(t, newFakeLeaderWithTarget(t), configure).mustDial()
-				if client.challenge.Waits == tc.disabled {
+				if client.challenge.AcceptsStandby == tc.disabled {
 					t.Error("want the challenge to advertise standby support only if it is enabled")
 				}
 				if tc.before != nil {

@@ -58,7 +58,7 @@ type sessionTargetState struct {
 	committedNext  uint64 // all updates numbered below this one are committed
 	started, ended bool   // whether the command's start and its end are committed
 	ackDue         bool   // the writer must send an ack
-	window         uint64 // see wire.Message.Window
+	window         uint64 // see wire.Message.AckWindow
 
 	rejectedAt time.Time // when the wrapper's grant request was rejected, or zero if it was not
 
@@ -101,7 +101,7 @@ func hasSequenceNumber(kind model.UpdateKind) bool {
 
 // nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates advance the sequence by
 // one. An update that reports skipped output advances it by update.Covers.
-func nextSeqAfterUpdate(update *model.Update) uint64 { return update.Seq + max(update.Covers, 1) }
+func nextSeqAfterUpdate(update *model.Update) uint64 { return update.Seq + max(update.SeqSpan, 1) }
 
 // acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. It remembers accepted updates
 // in order to reject duplicates. When it rejects an update, it may schedule an ack or a resend request for the wrapper.
@@ -187,7 +187,7 @@ func (t *sessionTargetState) applyReportResponse(resp *model.ReportResponse) (dr
 		return t.dropPendingUpdates()
 	}
 
-	t.committedNext = resp.Next // the sequence number that the leader expects next
+	t.committedNext = resp.NextSeq // the sequence number that the leader expects next
 	t.started = resp.Started
 	t.ended = resp.Done
 	t.ackDue = true
@@ -196,19 +196,19 @@ func (t *sessionTargetState) applyReportResponse(resp *model.ReportResponse) (dr
 	case resp.Done:
 		t.finished = true
 		dropped = t.dropPendingUpdates()
-	case resp.Next < nextAfterSent || resp.Later:
+	case resp.NextSeq < nextAfterSent || resp.RetryLater:
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. The wrapper must resend.
 		// resp.Later means that the leader takes no output for now. The resend request then waits for the first
 		// heartbeat after a pause.
 		dropped = t.dropSequencedUpdates()
-		t.nextSeq = resp.Next
+		t.nextSeq = resp.NextSeq
 		t.hasGap = true
-		t.expectDue = !resp.Later
-		if resp.Later {
+		t.expectDue = !resp.RetryLater
+		if resp.RetryLater {
 			t.pausedUntil = time.Now().Add(deferredOutputDelay)
 		}
-	case resp.Next > t.nextSeq:
-		t.nextSeq = resp.Next // the wrapper has delivered more updates through another session
+	case resp.NextSeq > t.nextSeq:
+		t.nextSeq = resp.NextSeq // the wrapper has delivered more updates through another session
 	}
 	return dropped
 }

@@ -47,17 +47,18 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 	}
 	gw := &tlsGateway{ring: ring, addr: ln.Addr().String(), keysDir: t.TempDir()}
 	cfg := Config{
-		Cluster:  clusterID,
-		Node:     "n1",
-		TLS:      conf,
-		Leader:   leader,
-		Tokens:   keyringTokens{ring},
-		Identity: NewFileKeyVerifier(gw.keysDir),
-		Contact:  noLeaderContact,
+		Cluster:       clusterID,
+		Node:          "n1",
+		TLS:           conf,
+		Leader:        leader,
+		Tokens:        keyringTokens{ring},
+		Identity:      NewFileKeyVerifier(gw.keysDir),
+		LeaderContact: noLeaderContact,
 		// These tests run in real time, and none of them is about a timeout.
 		Limits: Limits{
-			Handshake: await.Limit, Hello: await.Limit, Idle: await.Limit, Write: await.Limit, Close: await.Limit,
-			Ask: await.Limit, Report: await.Limit,
+			HandshakeTimeout: await.Limit, HelloTimeout: await.Limit, IdleTimeout: await.Limit,
+			WriteTimeout: await.Limit, CloseTimeout: await.Limit,
+			RequestTimeout: await.Limit, ReportTimeout: await.Limit,
 		},
 	}
 	if configure != nil {
@@ -136,7 +137,7 @@ func TestTLSAuthentication(t *testing.T) {
 	}
 	other.send(gw.newFileKeyHello(other, key, other.exporter))
 	other.expectMessage(wire.TypeRuns)
-	other.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+	other.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 	other.expectMessage(wire.TypeGrant)
 	other.sendOutput(1, "over TLS")
 	other.expectAck(2)

@@ -32,17 +32,17 @@ const (
 // handleOutputFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
 func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 	frame, err := wire.ParseFrame(data)
-	if err != nil || frame.Seq > model.MaxSeq || frame.Covers > model.MaxSkipSpan {
+	if err != nil || frame.Seq > model.MaxSeq || frame.SeqSpan > model.MaxSkipSpan {
 		return newMalformedMessageError("frame is not understood")
 	}
 	update := model.Update{Kind: model.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
 	if frame.Kind == wire.FrameSkip {
 		update = model.Update{
-			Kind:     model.UpdateSkip,
-			Seq:      frame.Seq,
-			AtMillis: frame.AtMillis,
-			Covers:   frame.Covers,  // how many sequence numbers the skip uses up
-			Skipped:  frame.Skipped, // how many bytes were omitted
+			Kind:         model.UpdateSkip,
+			Seq:          frame.Seq,
+			AtMillis:     frame.AtMillis,
+			SeqSpan:      frame.SeqSpan,      // how many sequence numbers the skip uses up
+			SkippedBytes: frame.SkippedBytes, // how many bytes were omitted
 		}
 	}
 	return s.handleUpdate(ctx, frame.Run, &update)
@@ -196,7 +196,7 @@ func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 		return nil
 	}
 	s.gateway.metrics.backpressureWaits.Inc()
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Idle)
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.IdleTimeout)
 	defer cancel()
 	if err := s.gateway.queueBudget.Acquire(ctx, size); err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {

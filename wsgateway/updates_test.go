@@ -49,10 +49,10 @@ func TestAckFollowsLeaderResponse(t *testing.T) {
 		c.sendOutput(3, "three") // stays pending, and would leave a gap if it were forwarded
 		synctest.Wait()
 		close(commit)
-		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
+		if m := c.expectMessage(wire.TypeExpect); m.NextSeq != 2 {
 			t.Fatalf("expect message = %+v, want Next 2", m)
 		}
-		if m := c.expectMessage(wire.TypeAck); m.Next != 2 {
+		if m := c.expectMessage(wire.TypeAck); m.NextSeq != 2 {
 			t.Fatalf("ack = %+v, want Next 2", m)
 		}
 		time.Sleep(time.Second)
@@ -84,8 +84,8 @@ func TestDeferredOutputIsRequestedAtHeartbeat(t *testing.T) {
 				leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 0, false })
 			}
 			time.Sleep(deferredOutputDelay)
-			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-			if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
+			c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1})
+			if m := c.expectMessage(wire.TypeExpect); m.NextSeq != 2 {
 				t.Fatalf("expect message = %+v, want Next 2", m)
 			}
 			c.expectMessage(wire.TypeBeat)
@@ -150,7 +150,7 @@ func TestResumeDropsPendingUpdates(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 1; target.data.Reset() })
 		c.send(newResume(testRef, "a"))
-		if m := c.expectMessage(wire.TypeResumed); m.Next != 1 {
+		if m := c.expectMessage(wire.TypeResumed); m.NextSeq != 1 {
 			t.Fatalf("resumed = %+v, want Next 1", m)
 		}
 		leader.setFault(nil)
@@ -171,13 +171,13 @@ func TestGapIsNotForwarded(t *testing.T) {
 		c.sendOutput(1, "1")
 		c.expectAck(2)
 		c.sendOutput(3, "3")
-		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
+		if m := c.expectMessage(wire.TypeExpect); m.NextSeq != 2 {
 			t.Fatalf("expect message = %+v, want Next 2", m)
 		}
 		c.sendOutput(4, "4") // simulates a frame that was already in transit
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 5})
 		c.expectNoMessage()
-		c.send(&wire.Message{Type: wire.TypeBeat, N: 1}) // a heartbeat makes the gateway repeat the expect
+		c.send(&wire.Message{Type: wire.TypeBeat, BeatNum: 1}) // a heartbeat makes the gateway repeat the expect
 		c.expectMessage(wire.TypeExpect)
 		c.expectMessage(wire.TypeBeat)
 		for seq := uint64(2); seq <= 4; seq++ {
@@ -212,11 +212,11 @@ func TestSkipOverlappingCommittedUpdates(t *testing.T) {
 		c.sendOutput(1, "1")
 		c.sendOutput(2, "2")
 		c.expectAck(3)
-		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 2, Covers: 4, Skipped: 10})
-		if m := c.expectMessage(wire.TypeExpect); m.Next != 3 {
+		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 2, SeqSpan: 4, SkippedBytes: 10})
+		if m := c.expectMessage(wire.TypeExpect); m.NextSeq != 3 {
 			t.Fatalf("expect message = %+v, want Next 3", m)
 		}
-		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, Covers: 3, Skipped: 10})
+		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, SeqSpan: 3, SkippedBytes: 10})
 		c.expectAck(6)
 	})
 }
@@ -233,12 +233,12 @@ func TestExpectAfterStateRollback(t *testing.T) {
 		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 1; target.data.Reset() })
 		leader.setAllowGaps(true)
 		c.sendOutput(3, "3")
-		if m := c.expectMessage(wire.TypeExpect); m.Next != 1 {
+		if m := c.expectMessage(wire.TypeExpect); m.NextSeq != 1 {
 			t.Fatalf("expect message = %+v, want Next 1", m)
 		}
 		c.expectMessage(wire.TypeAck)
 		leader.setAllowGaps(false)
-		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: 2, Skipped: 2})
+		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 1, SeqSpan: 2, SkippedBytes: 2})
 		c.sendOutput(3, "3")
 		c.expectAck(4)
 		if target := leader.targets[testRef]; target.data.String() != "3" || target.skipped != 2 {
@@ -332,7 +332,7 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Seq: model.MaxSeq + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"covers too much": {websocket.MessageBinary,
-			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: model.MaxSkipSpan + 1}),
+			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, SeqSpan: model.MaxSkipSpan + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"code": {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`),
 			websocket.StatusInvalidFramePayloadData},
@@ -389,7 +389,7 @@ func TestOneReportCallPerTarget(t *testing.T) {
 		waitForSignal(t, entered)
 		mustSignal(t, release)
 		c.expectAck(2)
-		if a := c.expectMessage(wire.TypeAck); a.Next != 4 {
+		if a := c.expectMessage(wire.TypeAck); a.NextSeq != 4 {
 			t.Fatalf("ack = %+v, want Next 4, covering both queued updates", a)
 		}
 	})

@@ -108,7 +108,7 @@ func (s *session) writeLoop() {
 }
 
 func (s *session) writeAll(messages [][]byte) error {
-	if err := s.conn.SetWriteDeadline(time.Now().Add(s.gateway.limits.Write)); err != nil {
+	if err := s.conn.SetWriteDeadline(time.Now().Add(s.gateway.limits.WriteTimeout)); err != nil {
 		return err
 	}
 	for _, data := range messages {
@@ -153,14 +153,14 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	// Add the response to the latest heartbeat. N repeats its number. Stay asks an idle standby wrapper not to exit.
 	if s.beatDue {
 		msg := &wire.Message{
-			Type:      wire.TypeBeat,
-			N:         s.lastBeat,
-			LeaderAge: s.gateway.millisSinceLeaderContact(),
-			Stay:      s.standby != nil && s.gateway.cfg.Waiters.Stay(),
+			Type:        wire.TypeBeat,
+			BeatNum:     s.lastBeat,
+			LeaderAge:   s.gateway.millisSinceLeaderContact(),
+			KeepStandby: s.standby != nil && s.gateway.cfg.Standbys.KeepsIdleWrappers(),
 		}
 		if s.standby != nil {
-			msg.Renew = s.standby.isRenewalDue.Swap(false)
-			msg.SpreadMS = s.gateway.numSessions.Load() / handoversPerSecond * 1000
+			msg.ResetIdleTimeout = s.standby.isRenewalDue.Swap(false)
+			msg.HandoverSpreadMS = s.gateway.numSessions.Load() / handoversPerSecond * 1000
 		}
 		if s.urlsDue {
 			msg.URLs = s.urls
@@ -215,7 +215,7 @@ func (m *ackOrResendRequest) encode() []byte {
 // closeWithReason closes the connection. If the connection still works, it first sends the reason in a close frame.
 func (s *session) closeWithReason(closeErr *closeError) {
 	if !closeErr.connLost {
-		deadline := time.Now().Add(s.gateway.limits.Close)
+		deadline := time.Now().Add(s.gateway.limits.CloseTimeout)
 		if err := s.conn.SetDeadline(deadline); err == nil {
 			// The error can be ignored, because closeNow closes the connection even if the peer doesn't respond.
 			_ = s.ws.Close(closeErr.code, closeErr.reason)

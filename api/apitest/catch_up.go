@@ -58,7 +58,7 @@ func (n *Node) AddRunIgnoringMachine(job string, state model.TargetState) *model
 	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
 	n.UpdateTarget(run.Num, 0, func(t *model.Target) { t.State = state })
 	n.UpdateRun(run.Num, func(r *model.Run) {
-		r.Ignored = 1
+		r.IgnoredUnreachable = 1
 		if state == model.OK {
 			r.State = model.RunOK
 		}
@@ -79,8 +79,8 @@ func (n *Node) cancelCatchUp(runNum uint64) (wasWaiting bool) {
 	return wasWaiting
 }
 
-// AwaitedMachines returns the machines that may still catch up on the run, and their deadline in Unix milliseconds.
-func (v *fakeStateView) AwaitedMachines(run *model.Run, nowMillis int64) ([]string, int64) {
+// CatchUpMachines returns the machines that may still catch up on the run, and their deadline in Unix milliseconds.
+func (v *fakeStateView) CatchUpMachines(run *model.Run, nowMillis int64) ([]string, int64) {
 	awaited := v.awaited[run.Job]
 	if awaited.run == run.Num && nowMillis <= awaited.untilMillis {
 		return awaited.machines, awaited.untilMillis
@@ -91,7 +91,7 @@ func (v *fakeStateView) AwaitedMachines(run *model.Run, nowMillis int64) ([]stri
 // CatchUpEndText explains why the job stopped waiting for the machines that missed the given run. This fake returns an
 // explanation only if the run was killed.
 func (v *fakeStateView) CatchUpEndText(run *model.Run, nowMillis int64) string {
-	machines, _ := v.AwaitedMachines(run, nowMillis)
+	machines, _ := v.CatchUpMachines(run, nowMillis)
 	if len(machines) == 0 && run.KilledBy != "" {
 		return run.KilledBy + " killed " + run.ID
 	}

@@ -21,7 +21,7 @@ func (n *Node) PushConfig(_ context.Context, actor model.Actor, push api.ConfigP
 
 	isBroken := func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }
 	if i := slices.IndexFunc(push.Files, isBroken); i >= 0 {
-		out.Problems = []model.Problem{
+		out.Problems = []model.Diagnostic{
 			{File: push.Files[i].Name, Line: 1, Col: 1, Level: "error", Message: "is broken", Hint: "mend it"},
 		}
 		return out, nil

@@ -54,4 +54,4 @@ func (f fakeFeed) Events(from uint64, yield func(model.Event) bool) error {
 	return nil
 }
 
-func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }
+func (f fakeFeed) Changed() <-chan struct{} { return f.node.Changed() }

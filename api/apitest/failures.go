@@ -45,7 +45,7 @@ func (v *fakeStateView) replayRuns(job string) jobHealth {
 			continue
 		}
 		h.endFailures(r, v.targets[r.Num])
-		if r.TriedAgain() {
+		if r.HasRetry() {
 			h.isWaiting = h.isWaiting || r.Attempt.RetryMillis != 0
 			continue
 		}
@@ -55,7 +55,7 @@ func (v *fakeStateView) replayRuns(job string) jobHealth {
 		if len(h.open) == 0 {
 			h.streak = 0
 		}
-		isWhole := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
+		isWhole := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.OriginalCoveredAll)
 		isImprovement := h.statusRun == nil || (h.statusRun.State != model.RunOK && r.State == model.RunOK)
 		if isWhole || isImprovement || len(failed) > 0 {
 			h.statusRun = r
@@ -126,9 +126,9 @@ func (v *fakeStateView) addFailuresToStatus(j *model.JobStatus) {
 		panic("apitest: FailsOn follows from the job's runs; add them, or set Problems too")
 	}
 	h := v.replayRuns(j.Job.Name)
-	j.LastEnd = h.statusRun
+	j.StatusRun = h.statusRun
 	j.AwaitsRetry = j.AwaitsRetry || h.isWaiting
-	j.Failures = cmp.Or(j.Failures, h.streak)
+	j.FailureStreak = cmp.Or(j.FailureStreak, h.streak)
 	if len(h.open) == 0 {
 		j.Known = nil
 		return
@@ -153,15 +153,15 @@ func (v *fakeStateView) addFailuresToStatus(j *model.JobStatus) {
 	}
 
 	all := slices.Concat(failed, canceled)
-	j.LastEnd, _ = v.Run(newestRun)
+	j.StatusRun, _ = v.Run(newestRun)
 	j.FailsOn = machines[:min(len(machines), maxFailingMachines)]
 	j.Problems = []model.JobProblem{{
-		Kind:     model.AlertFailed,
-		Run:      j.LastEnd.ID,
-		Count:    len(all),
-		Machines: all[:min(len(all), maxListedMachines)],
-		Canceled: len(canceled),
-		Known:    j.Known != nil,
+		Kind:          model.AlertFailed,
+		Run:           j.StatusRun.ID,
+		MachineCount:  len(all),
+		Machines:      all[:min(len(all), maxListedMachines)],
+		CanceledCount: len(canceled),
+		Known:         j.Known != nil,
 	}}
 }
 

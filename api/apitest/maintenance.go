@@ -58,7 +58,7 @@ func (n *Node) LiftWindow(
 		state.windows = slices.Clone(state.windows)
 		for i := range state.windows {
 			if w := &state.windows[i]; filter.Selects(w, actor.Owner()) && w.IsOpen(fixedNow.UnixMilli()) {
-				w.OffMillis = fixedNow.UnixMilli()
+				w.CanceledMillis = fixedNow.UnixMilli()
 				ended = append(ended, *w)
 			}
 		}

@@ -36,7 +36,7 @@ type fakeState struct {
 	index        uint64
 	settings     model.Settings
 	revision     model.Revision
-	history      []model.PastRevision
+	history      []model.RevisionSummary
 	jobs         map[string]model.JobStatus
 	runs         []*model.Run // indexed by run number minus 1
 	targets      map[uint64][]model.Target
@@ -186,7 +186,7 @@ func (n *Node) AddJob(name string, f func(*model.JobStatus)) {
 		KillGrace:    10 * time.Second,
 		MisfireGrace: time.Minute,
 		OutputLimit:  1 << 20,
-		Start:        model.StartClaim,
+		StartMode:    model.StartClaim,
 		Source:       "main.yaml:1",
 	}
 	status := model.JobStatus{Job: job, Digest: model.DigestOf([]byte(name)), Revision: 7}
@@ -220,16 +220,16 @@ func (n *Node) SetAlerts(alerts []model.JobAlert, events ...model.Event) {
 	})
 }
 
-// Contact implements server.Node. It always reports that the last contact with the leader was 40 ms ago.
-func (n *Node) Contact() summary.LeaderContact {
+// LastLeaderContact implements server.Node. It always reports that the last contact with the leader was 40 ms ago.
+func (n *Node) LastLeaderContact() summary.LeaderContact {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return summary.LeaderContact{
-		Name:    n.status.Name,
-		Leader:  n.status.Leader,
-		Age:     40 * time.Millisecond,
-		Known:   true,
-		Working: n.status.Forming == "", // Forming says why the node is not a working member
+		NodeName:   n.status.Name,
+		Leader:     n.status.Leader,
+		Age:        40 * time.Millisecond,
+		HadContact: true,
+		IsMember:   n.status.NotMemberReason == "", // Forming says why the node is not a working member
 	}
 }
 
@@ -247,8 +247,8 @@ func (n *Node) Status(context.Context) summary.NodeStatus {
 	return n.status
 }
 
-// Source implements server.Node. It returns where the job is defined, such as "main.yaml:1".
-func (n *Node) Source(job string, _ model.Digest) string {
+// JobSource implements server.Node. It returns where the job is defined, such as "main.yaml:1".
+func (n *Node) JobSource(job string, _ model.Digest) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state.jobs[job].Job.Source

@@ -16,7 +16,7 @@ type storedOutput struct {
 
 // AppendOutput appends data to the output of the machine at the given position in a run.
 func (n *Node) AppendOutput(runNum uint64, position int, data []byte) {
-	n.UpdateTarget(runNum, position, func(t *model.Target) { t.Stored += uint64(len(data)) })
+	n.UpdateTarget(runNum, position, func(t *model.Target) { t.StoredBytes += uint64(len(data)) })
 	n.updateState(func(state *fakeState) {
 		out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
 		out.data = append(out.data, data...)
@@ -26,7 +26,7 @@ func (n *Node) AppendOutput(runNum uint64, position int, data []byte) {
 // AddOutputGap records that some bytes are missing at the current end of a machine's output. The machine is identified
 // by its position in the run.
 func (n *Node) AddOutputGap(runNum uint64, position int, bytes uint64) {
-	n.UpdateTarget(runNum, position, func(t *model.Target) { t.LeftOut += bytes })
+	n.UpdateTarget(runNum, position, func(t *model.Target) { t.LeftOutBytes += bytes })
 	n.updateState(func(state *fakeState) {
 		out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
 		out.gaps = append(out.gaps, model.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
@@ -47,9 +47,9 @@ func (n *Node) DropOutput(runNum uint64, notRestored bool) {
 	for position := range machines {
 		gap := model.OutputGap{Dropped: true, NotRestored: notRestored}
 		n.UpdateTarget(runNum, position, func(t *model.Target) {
-			t.LeftOut += t.Stored
-			t.Stored = 0
-			gap.Bytes = t.LeftOut
+			t.LeftOutBytes += t.StoredBytes
+			t.StoredBytes = 0
+			gap.Bytes = t.LeftOutBytes
 		})
 		n.updateState(func(state *fakeState) {
 			out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
@@ -108,7 +108,7 @@ func (r *outputReader) Final() bool {
 	defer r.node.mu.Unlock()
 	t := r.node.state.targets[r.ref.Run][r.ref.Target]
 	// Back means that the machine was assumed lost, but has reconnected and may print more.
-	return t.State.Final() && !t.Back
+	return t.State.Final() && !t.Reconnected
 }
 
-func (r *outputReader) More() <-chan struct{} { return r.node.Changed() }
+func (r *outputReader) Changed() <-chan struct{} { return r.node.Changed() }

@@ -16,10 +16,10 @@ func (n *Node) PlanStart(_ context.Context, actor model.Actor, req model.StartRe
 	}
 	n.updateState(func(state *fakeState) {
 		job, jobExists := state.jobs[req.Job]
-		previous, isRepeat := state.plansByKey[req.Key]
+		previous, isRepeat := state.plansByKey[req.IdempotencyKey]
 		switch {
 		case isRepeat && (previous.Request.At != req.At || previous.Request.Digest != req.Digest):
-			err = model.Errorf(model.CodeMismatch, "idempotency key %q belongs to %s", req.Key, previous.ID)
+			err = model.Errorf(model.CodeMismatch, "idempotency key %q belongs to %s", req.IdempotencyKey, previous.ID)
 		case isRepeat:
 			id = previous.ID
 		case !jobExists:
@@ -38,8 +38,8 @@ func (n *Node) PlanStart(_ context.Context, actor model.Actor, req model.StartRe
 				PlannedMillis: fixedNow.UnixMilli(),
 			}
 			state.planned[id] = p
-			if req.Key != "" {
-				state.plansByKey[req.Key] = p
+			if req.IdempotencyKey != "" {
+				state.plansByKey[req.IdempotencyKey] = p
 			}
 		}
 	})

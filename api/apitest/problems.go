@@ -20,7 +20,7 @@ func (n *Node) AddJobsWithProblems() (hung *model.Run) {
 		n.AddJob(job, func(j *model.JobStatus) {
 			j.Problems = []model.JobProblem{}
 			problem.Run = formatRunID(job, hourAgo.Unix())
-			problem.Count = len(machines)
+			problem.MachineCount = len(machines)
 			for _, machine := range machines {
 				problem.Machines = append(problem.Machines, model.ProblemMachine{Name: machine})
 			}

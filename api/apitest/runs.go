@@ -160,7 +160,7 @@ func (n *Node) BlockOnResource(run *model.Run, holder *model.Run, resource strin
 		state.waitReasons = map[uint64]string{run.Num: resource + " (2nd in line)"}
 		state.resources = []model.ResourceUse{{
 			Name:     resource,
-			Resource: model.Resource{Most: 1},
+			Resource: model.Resource{Slots: 1},
 			Used:     1,
 			Holders:  []model.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}},
 			Waiting:  []model.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},

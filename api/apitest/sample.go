@@ -40,7 +40,7 @@ func (n *Node) addSampleJobs() {
 		s.Job.TargetType = "list"
 		s.Job.Env = map[string]string{"MODE": "full"}
 		s.Job.Batch = model.Batch{Size: 50, Percent: true}
-		s.Job.Written = []byte(`{"hour":2,"min":0}`)
+		s.Job.AsWritten = []byte(`{"hour":2,"min":0}`)
 		s.Skipped = 12
 	})
 
@@ -69,7 +69,7 @@ func (n *Node) addSampleWindow() {
 	n.AddWindow(model.Window{
 		Scope:      model.ScopeMachine,
 		Name:       "server01",
-		File:       true,
+		FromFiles:  true,
 		FromMillis: fixedNow.Add(-2 * time.Hour).UnixMilli(),
 		Actor:      "sp-1",
 	})
@@ -156,7 +156,7 @@ func finishAs(
 }
 
 func (n *Node) setSampleRevisions() {
-	n.state.history = []model.PastRevision{
+	n.state.history = []model.RevisionSummary{
 		{
 			Number:      6,
 			Millis:      fromNow(-50 * time.Hour).UnixMilli(),
@@ -187,14 +187,14 @@ func (n *Node) addSampleEvents() {
 			Run:    "backup_databases_1795399500",
 		},
 		model.Event{
-			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
-			Type:    model.EventMachineResult,
-			Job:     "backup_databases",
-			Run:     "backup_databases_1795399500",
-			Machine: "db19",
-			State:   "failed",
-			Code:    28,
-			Again:   true,
+			Millis:       fromNow(-4 * time.Hour).UnixMilli(),
+			Type:         model.EventMachineResult,
+			Job:          "backup_databases",
+			Run:          "backup_databases_1795399500",
+			Machine:      "db19",
+			State:        "failed",
+			Code:         28,
+			IsLateResult: true,
 		},
 		model.Event{
 			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
@@ -202,7 +202,7 @@ func (n *Node) addSampleEvents() {
 			Job:     "backup_databases",
 			Run:     "backup_databases_1795399500",
 			State:   "failed",
-			OK:      2,
+			OKCount: 2,
 			Counted: 3,
 		},
 		model.Event{
@@ -218,7 +218,7 @@ func (n *Node) addSampleEvents() {
 func (n *Node) setSampleStatus() {
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Feed = api.FeedInfo{First: 801, Next: 950, Dropped: 800}
-		s.Problems = []model.Problem{
+		s.Diagnostics = []model.Diagnostic{
 			{
 				File:    "db.yaml",
 				Line:    14,

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
-// Scan implements server.Node. It searches the stored output for matching lines, newest run first. The number
+// ScanOutput implements server.Node. It searches the stored output for matching lines, newest run first. The number
 // of unreadable files that it returns is always 0.
-func (n *Node) Scan(ctx context.Context, req *grep.ScanRequest) (int, error) {
+func (n *Node) ScanOutput(ctx context.Context, req *grep.ScanRequest) (int, error) {
 	for run := req.MaxRun; ; run-- {
 		// OnProgress comes first, because it expects a last call with 0.
 		keepGoing := req.OnProgress(run)
@@ -31,12 +31,12 @@ func reportMatchingLines(req *grep.ScanRequest, output machineOutput) {
 	var lineNumber uint64
 	for line := range bytes.Lines(output.data) {
 		text := bytes.TrimSuffix(line, []byte("\n"))
-		if req.Matcher.May(line) && req.Matcher.Match(text) { // May is a quick check that rules out most lines
+		if req.Matcher.MayMatch(line) && req.Matcher.Match(text) { // May is a quick check that rules out most lines
 			req.OnMatch(grep.MatchedLine{
-				Ref:      output.ref,
-				AtMillis: 2000, // the fake stores no times, so every line is printed two seconds after the start
-				Order:    [2]uint64{0, lineNumber},
-				Text:     text,
+				Ref:           output.ref,
+				ElapsedMillis: 2000, // the fake stores no times, so every line is printed two seconds after the start
+				SortKey:       [2]uint64{0, lineNumber},
+				Text:          text,
 			})
 		}
 		lineNumber++

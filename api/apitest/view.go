@@ -40,21 +40,21 @@ func (s *fakeState) newSnapshot() *fakeStateView {
 	return v
 }
 
-func (v *fakeStateView) Index() uint64                  { return v.index }
-func (v *fakeStateView) ClusterID() string              { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
-func (v *fakeStateView) Epoch() uint64                  { return v.epoch }
-func (v *fakeStateView) Settings() *model.Settings      { return &v.settings }
-func (v *fakeStateView) Revision() *model.Revision      { return &v.revision }
-func (v *fakeStateView) History() []model.PastRevision  { return v.history }
-func (v *fakeStateView) Readers() []model.FeedReader    { return v.readers }
-func (v *fakeStateView) Told() []model.Event            { return v.alertEvents }
-func (v *fakeStateView) DroppedEarly() uint64           { return v.droppedEarly }
-func (v *fakeStateView) JobCount() int                  { return len(v.jobs) }
-func (v *fakeStateView) Windows() []model.Window        { return v.windows }
-func (v *fakeStateView) Skips(job string) []model.Skip  { return v.skips[job] }
-func (v *fakeStateView) Resources() []model.ResourceUse { return v.resources }
-func (v *fakeStateView) WaitsFor(run uint64) string     { return v.waitReasons[run] }
-func (v *fakeStateView) Tokens() []model.Token          { return v.tokens }
+func (v *fakeStateView) Index() uint64                      { return v.index }
+func (v *fakeStateView) ClusterID() string                  { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
+func (v *fakeStateView) Epoch() uint64                      { return v.epoch }
+func (v *fakeStateView) Settings() *model.Settings          { return &v.settings }
+func (v *fakeStateView) Revision() *model.Revision          { return &v.revision }
+func (v *fakeStateView) Revisions() []model.RevisionSummary { return v.history }
+func (v *fakeStateView) FeedReaders() []model.FeedReader    { return v.readers }
+func (v *fakeStateView) RecentAlertEvents() []model.Event   { return v.alertEvents }
+func (v *fakeStateView) RunsDeletedEarly() uint64           { return v.droppedEarly }
+func (v *fakeStateView) JobCount() int                      { return len(v.jobs) }
+func (v *fakeStateView) Windows() []model.Window            { return v.windows }
+func (v *fakeStateView) Skips(job string) []model.Skip      { return v.skips[job] }
+func (v *fakeStateView) Resources() []model.ResourceUse     { return v.resources }
+func (v *fakeStateView) WaitReason(run uint64) string       { return v.waitReasons[run] }
+func (v *fakeStateView) Tokens() []model.Token              { return v.tokens }
 
 func (v *fakeStateView) Alerts(yield func(model.JobAlert) bool) {
 	for _, a := range v.alerts {
@@ -86,11 +86,11 @@ func (v *fakeStateView) Job(name string) (model.JobStatus, bool) {
 		}
 
 		// While the job still fails on some machines, a success on others doesn't change its status.
-		if len(j.FailsOn) == 0 || r.State != model.RunOK || j.LastEnd == nil {
-			j.LastEnd = r
+		if len(j.FailsOn) == 0 || r.State != model.RunOK || j.StatusRun == nil {
+			j.StatusRun = r
 		}
 		if r.State != model.RunOK {
-			j.LastFail = r.Num
+			j.LastUnsuccessfulRun = r.Num
 		}
 	}
 	if v.derivesProblems(name) {
@@ -168,7 +168,7 @@ func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*model.R
 
 func (v *fakeStateView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
 	v.Runs(0, func(r *model.Run) bool {
-		if !f.Passes(r) {
+		if !f.Matches(r) {
 			return true
 		}
 		if f.Machine == "" {
@@ -182,11 +182,11 @@ func (v *fakeStateView) FindRuns(f model.RunFilter, yield func(*model.Run, *mode
 	})
 }
 
-func (v *fakeStateView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
+func (v *fakeStateView) TargetStates(run uint64, yield func(uint32, string, model.TargetState) bool) {
 	v.TargetsOf(run, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
-func (v *fakeStateView) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
+func (v *fakeStateView) FindMachinesByState(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	for _, t := range v.targets[run] {
 		if wanted(t.State) {
 			yield(t.Machine)
@@ -197,7 +197,7 @@ func (v *fakeStateView) FindOutcomes(run uint64, wanted func(model.TargetState) 
 // HasDeletedRuns lets tests see the warnings about missing history, unless they have called SetNewCluster.
 func (v *fakeStateView) HasDeletedRuns() bool { return !v.isNewCluster }
 
-func (v *fakeStateView) HistoryFrom(job string) int64 {
+func (v *fakeStateView) HistoryStartMillis(job string) int64 {
 	if len(v.runs) == 0 {
 		return 0
 	}
@@ -217,7 +217,7 @@ func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []model
 	return skips
 }
 
-func (v *fakeStateView) Unfinished(yield func(*model.Run) bool) {
+func (v *fakeStateView) UnfinishedRuns(yield func(*model.Run) bool) {
 	for _, r := range v.runs {
 		if !r.State.Final() && !yield(r) {
 			return
@@ -225,9 +225,9 @@ func (v *fakeStateView) Unfinished(yield func(*model.Run) bool) {
 	}
 }
 
-// Retries returns the runs that are due for a retry, up to the given limit. next is the time of the earliest retry that
-// is not in the list, or 0 if there is none.
-func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
+// DueRetries returns the runs that are due for a retry, up to the given limit. next is the time of the earliest retry
+// that is not in the list, or 0 if there is none.
+func (v *fakeStateView) DueRetries(nowMillis int64, limit int) (due []uint64, next int64) {
 	var awaitingRetry []*model.Run
 	for _, r := range v.runs {
 		if r.Attempt != nil && r.Attempt.RetryMillis != 0 {
@@ -264,4 +264,4 @@ func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(model.Targ
 	}
 }
 
-func (v *fakeStateView) Held(uint64) *model.Run { return nil }
+func (v *fakeStateView) BlockingRun(uint64) *model.Run { return nil }

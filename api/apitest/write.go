@@ -25,10 +25,10 @@ func (n *Node) Reload(ctx context.Context, actor model.Actor, force bool) (api.F
 	}
 	status := n.Status(ctx)
 	if force {
-		status.Problems = nil
+		status.Diagnostics = nil
 	}
-	hasError := slices.ContainsFunc(status.Problems, func(p model.Problem) bool { return p.Level == "error" })
-	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Problems}, nil
+	hasError := slices.ContainsFunc(status.Diagnostics, func(p model.Diagnostic) bool { return p.Level == "error" })
+	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Diagnostics}, nil
 }
 
 // MarkKnown implements server.Node. It marks a job's open problems as known, or removes the mark.
@@ -61,7 +61,7 @@ func (n *Node) setMark(actor model.Actor, job string, mark *model.KnownFailure) 
 		j := state.jobs[job]
 		j.Known = mark
 		state.jobs[job] = j
-		state.markedRuns[job] = status.LastFail
+		state.markedRuns[job] = status.LastUnsuccessfulRun
 	})
 	return err
 }
@@ -90,18 +90,18 @@ func (n *Node) Start(_ context.Context, actor model.Actor, req model.StartReques
 		}
 
 		// A repeated request returns the run that the first one started.
-		id := n.runIDByKey[req.Key]
-		if req.Key != "" && id != "" {
+		id := n.runIDByKey[req.IdempotencyKey]
+		if req.IdempotencyKey != "" && id != "" {
 			run, _ = state.newSnapshot().RunByID(id)
 			if run.Job != req.Job || run.Note != req.Note {
-				err = model.Errorf(model.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).
+				err = model.Errorf(model.CodeMismatch, "idempotency key %q belongs to run %s", req.IdempotencyKey, id).
 					WithHint("draw a new key")
 			}
 			return
 		}
 
 		run = state.createManualRun(actor, &req, state.firstUnusedSecond(req.Job))
-		n.runIDByKey[req.Key] = run.ID
+		n.runIDByKey[req.IdempotencyKey] = run.ID
 	})
 	return run, err
 }
@@ -123,7 +123,7 @@ func (s *fakeState) createManualRun(actor model.Actor, req *model.StartRequest, 
 	run.Origin = actor.Origin
 	run.Cause = model.CauseManual
 	run.Note = req.Note
-	run.Key = req.Key
+	run.IdempotencyKey = req.IdempotencyKey
 	run.Machines = req.Machines
 	run.Parent = req.Parent
 	run.Parameters = req.Parameters

@@ -30,11 +30,11 @@ type Config struct {
 	Token string
 	// SudoUser is the user who ran sudo, if any. On a unix socket, that user owns the maintenance and pauses.
 	SudoUser string
-	// TrustNetwork allows sending the token to other hosts over plain HTTP.
-	TrustNetwork bool
-	// Stale allows a node to serve reads from its local state while there is no leader. Client.Stale reports when that
-	// has happened.
-	Stale bool
+	// AllowTokenOverHTTP allows sending the token to other hosts over plain HTTP.
+	AllowTokenOverHTTP bool
+	// AllowStale allows a node to serve reads from its local state while there is no leader. Client.LastReadWasStale
+	// reports when that has happened.
+	AllowStale bool
 	// CAs holds the certificate authorities to trust for https:// addresses. If it is nil, the system's are used.
 	CAs *x509.CertPool
 	// Dial opens connections. If it is nil, a net.Dialer is used. For a Unix socket, address is the socket's path.
@@ -48,10 +48,10 @@ type Client struct {
 	token      string
 	sudoUser   string
 	lastNode   atomic.Int64 // index of the node that responded last
-	allowStale bool         // copied from Config.Stale
+	allowStale bool         // copied from Config.AllowStale
 	// leaderless is true while the client assumes that the cluster has no leader, and so asks for stale reads at once.
 	leaderless atomic.Bool
-	// ageMillis is the value that Age returns, in milliseconds.
+	// ageMillis is the value that Staleness returns, in milliseconds.
 	ageMillis atomic.Int64
 }
 
@@ -67,9 +67,9 @@ func New(cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "no node address given")
 	}
-	c := &Client{userAgent: cfg.UserAgent, sudoUser: cfg.SudoUser, token: cfg.Token, allowStale: cfg.Stale}
+	c := &Client{userAgent: cfg.UserAgent, sudoUser: cfg.SudoUser, token: cfg.Token, allowStale: cfg.AllowStale}
 	for _, a := range cfg.Addrs {
-		if cfg.Token != "" && !cfg.TrustNetwork && !a.isPrivate() {
+		if cfg.Token != "" && !cfg.AllowTokenOverHTTP && !a.isPrivate() {
 			return nil, plainTokenError(a)
 		}
 		httpClient := &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}
@@ -78,23 +78,25 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// First returns a client that uses only the first address. Use it for requests that concern one node and must not fail
-// over to another.
-func (c *Client) First() *Client {
+// ForFirstAddr returns a client that uses only the first address. Use it for requests that concern one node and must
+// not fail over to another.
+func (c *Client) ForFirstAddr() *Client {
 	return &Client{nodes: c.nodes[:1], userAgent: c.userAgent, token: c.token}
 }
 
-// Unguarded reports whether the client has contacted a node that has authentication turned off ("auth: none").
-func (c *Client) Unguarded() bool {
+// SawAuthDisabled reports whether the client has contacted a node that has authentication turned off ("auth: none").
+func (c *Client) SawAuthDisabled() bool {
 	return slices.ContainsFunc(c.nodes, func(n *nodeClient) bool { return n.authDisabled.Load() })
 }
 
-// Stale reports whether the last read came from a node's local state because there was no leader.
-func (c *Client) Stale() bool { return c.leaderless.Load() }
+// LastReadWasStale reports whether the last read came from a node's local state because there was no leader.
+func (c *Client) LastReadWasStale() bool { return c.leaderless.Load() }
 
-// Age returns how outdated the last response may be. This is how long the responding node had been without contact to a
-// leader. Age returns 0 if the node did not report it.
-func (c *Client) Age() time.Duration { return time.Duration(c.ageMillis.Load()) * time.Millisecond }
+// Staleness returns how outdated the last response may be. This is how long the responding node had been without
+// contact to a leader. Staleness returns 0 if the node did not report it.
+func (c *Client) Staleness() time.Duration {
+	return time.Duration(c.ageMillis.Load()) * time.Millisecond
+}
 
 // Close closes idle connections.
 func (c *Client) Close() {

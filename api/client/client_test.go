@@ -147,10 +147,10 @@ func TestStaleReadsWithoutLeader(t *testing.T) {
 		t.Errorf("error without stale reads = %v, want CodeNoLeader", err)
 	}
 	// Two of the three nodes are down.
-	c := newClientWithConfig(t, client.Config{Stale: true}, unusedAddr(t), addr, unusedAddr(t))
+	c := newClientWithConfig(t, client.Config{AllowStale: true}, unusedAddr(t), addr, unusedAddr(t))
 	run := "backup_databases_1795399500"
-	if jobs, err := c.Jobs(t.Context(), nil, 0); err != nil || len(jobs.Items) != 3 || !c.Stale() {
-		t.Errorf("got %d jobs, stale %v, error %v, want 3 stale jobs", len(jobs.Items), c.Stale(), err)
+	if jobs, err := c.Jobs(t.Context(), nil, 0); err != nil || len(jobs.Items) != 3 || !c.LastReadWasStale() {
+		t.Errorf("got %d jobs, stale %v, error %v, want 3 stale jobs", len(jobs.Items), c.LastReadWasStale(), err)
 	}
 	before := calls.Load()
 	if _, err := c.Run(t.Context(), run); err != nil || calls.Load() != before+1 {
@@ -160,8 +160,8 @@ func TestStaleReadsWithoutLeader(t *testing.T) {
 		t.Errorf("WaitRun error = %v, want CodeNoLeader", err)
 	}
 	n.InjectError(nil)
-	if _, _, err := c.WaitRun(t.Context(), run, "", 0); err != nil || c.Stale() {
-		t.Errorf("with a leader again: stale = %v, error %v, want a fresh read", c.Stale(), err)
+	if _, _, err := c.WaitRun(t.Context(), run, "", 0); err != nil || c.LastReadWasStale() {
+		t.Errorf("with a leader again: stale = %v, error %v, want a fresh read", c.LastReadWasStale(), err)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestSaveSnapshotIsStaleOnlyOnRequest(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	c := newClientWithConfig(t, client.Config{Stale: true}, srv.URL)
+	c := newClientWithConfig(t, client.Config{AllowStale: true}, srv.URL)
 	if err := c.SaveSnapshot(t.Context(), io.Discard, false, false); model.CodeOf(err) != model.CodeNoLeader {
 		t.Errorf("SaveSnapshot without stale = %v, want CodeNoLeader", err)
 	}
@@ -272,7 +272,7 @@ func TestRetryPolicy(t *testing.T) {
 		return err
 	}
 	startWithKey := func(c *client.Client) error {
-		_, err := c.Start(context.Background(), client.Start{Job: "backup_databases", Key: "k"})
+		_, err := c.Start(context.Background(), client.Start{Job: "backup_databases", IdempotencyKey: "k"})
 		return err
 	}
 	transfer := func(c *client.Client) error {
@@ -446,7 +446,7 @@ func TestPiecesResumesBrokenStream(t *testing.T) {
 	var calls atomic.Int64
 	c := newClient(t, startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000)))
 	var got strings.Builder
-	err := c.Pieces(t.Context(), run.ID, "m", true, func(raw json.RawMessage) error {
+	err := c.OutputPieces(t.Context(), run.ID, "m", true, func(raw json.RawMessage) error {
 		var p api.OutputPiece
 		if err := json.Unmarshal(raw, &p); err != nil {
 			return err
@@ -530,7 +530,7 @@ func TestTokenIsSentOnlyOverPrivateChannel(t *testing.T) {
 		addrs, _ := client.ParseAddrs(list)
 		_, withToken := client.New(client.Config{Addrs: addrs, Token: "t"})
 		_, withoutToken := client.New(client.Config{Addrs: addrs})
-		_, trusting := client.New(client.Config{Addrs: addrs, Token: "t", TrustNetwork: true})
+		_, trusting := client.New(client.Config{Addrs: addrs, Token: "t", AllowTokenOverHTTP: true})
 
 		if (withToken == nil) != isPrivate || withoutToken != nil || trusting != nil {
 			t.Errorf("%s: %v with a token, %v without, %v with trust", list, withToken, withoutToken, trusting)

@@ -28,27 +28,28 @@ func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
 	return getJSON[api.Health](ctx, c, "cluster/health")
 }
 
-// Authority returns the CA of the certificates that the cluster issues for its API.
-func (c *Client) Authority(ctx context.Context) (Answer[api.Authority], error) {
+// CertificateAuthority returns the CA of the certificates that the cluster issues for its API.
+func (c *Client) CertificateAuthority(ctx context.Context) (Answer[api.Authority], error) {
 	return getJSON[api.Authority](ctx, c, "cluster/ca")
 }
 
 // InitCluster creates a new cluster, whose only member is the node at the client's first address. That node restarts
 // after it responds. No other address is tried, because that could create two clusters that run the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return sendJSON[api.ClusterBegun](ctx, c.First(), http.MethodPost, "cluster/init", struct{}{})
+	return sendJSON[api.ClusterBegun](ctx, c.ForFirstAddr(), http.MethodPost, "cluster/init", struct{}{})
 }
 
-// InitClusterBeside is like InitCluster, but forces the creation of the new cluster. It proceeds even if the node's
+// ForceInitCluster is like InitCluster, but forces the creation of the new cluster. It proceeds even if the node's
 // configured peers don't respond, or already belong to another cluster.
-func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return sendJSON[api.ClusterBegun](ctx, c.First(), http.MethodPost, "cluster/init", api.ForceBody{Force: true})
+func (c *Client) ForceInitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
+	return sendJSON[api.ClusterBegun](ctx, c.ForFirstAddr(), http.MethodPost, "cluster/init",
+		api.ForceBody{Force: true})
 }
 
 // ConfirmMove tells a node that its network address was changed on purpose, and that no other node uses the same data
 // directory. The request goes only to the client's first address, which must belong to the moved node.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
-	return sendJSON[api.Member](ctx, c.First(), http.MethodPost, "cluster/moved", struct{}{})
+	return sendJSON[api.Member](ctx, c.ForFirstAddr(), http.MethodPost, "cluster/moved", struct{}{})
 }
 
 // TransferLeader makes the named member the leader. If the name is empty, the current leader chooses its successor.
@@ -75,7 +76,7 @@ func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Ans
 // LeaveCluster makes the node at the client's first address leave the cluster. No other address is tried. For force,
 // see [Client.RemoveMember].
 func (c *Client) LeaveCluster(ctx context.Context, force bool) (Answer[api.Removed], error) {
-	return doJSONRequest[api.Removed](ctx, c.First(), request{
+	return doJSONRequest[api.Removed](ctx, c.ForFirstAddr(), request{
 		method: http.MethodPost, path: "cluster/leave", body: api.ForceBody{Force: force}, nonIdempotent: true,
 	})
 }

@@ -24,8 +24,8 @@ func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], er
 	return getJSON[api.ConfigSource](ctx, c, "config")
 }
 
-// History lists the revisions of the configuration, newest first.
-func (c *Client) History(ctx context.Context, limit int) (List[api.Revision], error) {
+// Revisions lists the revisions of the configuration, newest first.
+func (c *Client) Revisions(ctx context.Context, limit int) (List[api.Revision], error) {
 	return listAll[api.Revision](ctx, c, "config/history", nil, limit)
 }
 

@@ -79,7 +79,7 @@ func outcomeUnknownError(err error) error {
 	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeTimeout && e.Hint != "" {
 		return e
 	}
-	return model.Errorf(model.CodeTimeout, "%w", err).WithHint(api.LookFirst)
+	return model.Errorf(model.CodeTimeout, "%w", err).WithHint(api.CheckBeforeRetryHint)
 }
 
 // explainError converts the last error of a request into an error for users, with a hint where possible.
@@ -136,7 +136,7 @@ func decodeError(addr Addr, resp *http.Response) error {
 	// A node describes its errors as JSON problem details.
 	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if mediaType == "application/problem+json" {
-		var problem api.Problem
+		var problem api.ErrorBody
 		err := json.NewDecoder(io.LimitReader(resp.Body, maxProblemBytes)).Decode(&problem)
 		if err == nil && problem.Code != "" {
 			return problem.Err()

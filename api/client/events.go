@@ -11,17 +11,17 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// EventsAfter selects the events that Client.Events delivers.
-type EventsAfter struct {
-	// Since is the ID of the event after which delivery starts. Use "0" to start at the oldest event, or "" to get only
-	// new events.
-	Since string
+// EventOptions selects the events that Client.Events delivers.
+type EventOptions struct {
+	// AfterID is the ID of the event after which delivery starts. Use "0" to start at the oldest event, or "" to get
+	// only new events.
+	AfterID string
 	// Topics selects the topics to deliver, or all if it is empty. Each element may be a comma-separated list.
 	Topics []string
 	// Follow keeps waiting for new events until the context ends.
 	Follow bool
-	// Trouble is an optional callback for when no node responds. It is called with the error before each retry.
-	Trouble func(error)
+	// OnRetry is an optional callback for when no node responds. It is called with the error before each retry.
+	OnRetry func(error)
 }
 
 // StreamEvent is one item of the event stream. It is either an event, or a gap that stands for events that are no
@@ -34,18 +34,18 @@ type StreamEvent struct {
 
 // Events calls handle for each of the cluster's events, in order, and stops if handle returns an error. If the stream
 // breaks, it resumes after the last event, on another node if there is one.
-func (c *Client) Events(ctx context.Context, opts EventsAfter, handle func(StreamEvent) error) error {
-	retry := retryOptions{follow: opts.Follow, onError: opts.Trouble}
+func (c *Client) Events(ctx context.Context, opts EventOptions, handle func(StreamEvent) error) error {
+	retry := retryOptions{follow: opts.Follow, onError: opts.OnRetry}
 	return c.retryStream(ctx, retry, func() (streamAttemptResult, error) {
-		previous := opts.Since
+		previous := opts.AfterID
 		done, err := c.readEvents(ctx, &opts, handle)
-		return streamAttemptResult{progressed: opts.Since != previous, done: done}, err
+		return streamAttemptResult{progressed: opts.AfterID != previous, done: done}, err
 	})
 }
 
 // readEvents reads events from a single response. It advances opts.Since, so that the next call can resume there.
 func (c *Client) readEvents(
-	ctx context.Context, opts *EventsAfter, handle func(StreamEvent) error,
+	ctx context.Context, opts *EventOptions, handle func(StreamEvent) error,
 ) (done bool, err error) {
 	query := url.Values{}
 	if len(opts.Topics) > 0 {
@@ -54,8 +54,8 @@ func (c *Client) readEvents(
 	if !opts.Follow {
 		query.Set("follow", "false")
 	}
-	if opts.Since != "" {
-		query.Set("since", opts.Since)
+	if opts.AfterID != "" {
+		query.Set("since", opts.AfterID)
 	}
 
 	// A node without a leader gets no new events, so a request that waits for them must not fall back to a stale read.
@@ -75,10 +75,10 @@ func (c *Client) readEvents(
 }
 
 // handleEvent decodes an event and passes it to the handle callback. It then advances opts.Since past the event.
-func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) error) error {
+func (opts *EventOptions) handleEvent(raw sseEvent, handle func(StreamEvent) error) error {
 	// An event without data only reports the stream's position.
 	if len(raw.data) == 0 {
-		opts.Since = raw.id
+		opts.AfterID = raw.id
 		return nil
 	}
 
@@ -98,9 +98,9 @@ func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) erro
 	// Remember where to resume. A gap that has no ID carries the position in its data.
 	switch {
 	case raw.id != "":
-		opts.Since = raw.id
+		opts.AfterID = raw.id
 	case e.Gap != nil:
-		opts.Since = e.Gap.Next
+		opts.AfterID = e.Gap.Next
 	}
 	return nil
 }

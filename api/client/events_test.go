@@ -24,17 +24,18 @@ func TestEventsResumesAndReportsGap(t *testing.T) {
 		})
 		stopErr := errors.New("enough")
 		var got []string
-		err := c.Events(t.Context(), client.EventsAfter{Since: "1-1", Follow: true}, func(e client.StreamEvent) error {
-			if e.Gap != nil {
-				got = append(got, "gap")
+		err := c.Events(t.Context(), client.EventOptions{AfterID: "1-1", Follow: true},
+			func(e client.StreamEvent) error {
+				if e.Gap != nil {
+					got = append(got, "gap")
+					return nil
+				}
+				got = append(got, e.Event.Run)
+				if e.Event.Run == "d" {
+					return stopErr
+				}
 				return nil
-			}
-			got = append(got, e.Event.Run)
-			if e.Event.Run == "d" {
-				return stopErr
-			}
-			return nil
-		})
+			})
 		if want := []string{"b", "c", "gap", "d"}; !errors.Is(err, stopErr) || !slices.Equal(got, want) {
 			t.Errorf("events = %v, error %v, want %v", got, err, want)
 		}
@@ -53,7 +54,7 @@ func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		var got string
-		err := c.Events(ctx, client.EventsAfter{Follow: true}, func(e client.StreamEvent) error {
+		err := c.Events(ctx, client.EventOptions{Follow: true}, func(e client.StreamEvent) error {
 			got = e.Event.Run
 			return stopErr
 		})
@@ -68,7 +69,7 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 		n.AddEvents(model.Event{Type: model.EventRunClaimed, Run: "a"},
 			model.Event{Type: model.EventSkipped, Job: "j"})
 		seen := 0
-		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}},
+		err := c.Events(t.Context(), client.EventOptions{AfterID: "0", Topics: []string{"skips"}},
 			func(e client.StreamEvent) error {
 				seen++
 				if e.Event.Job != "j" {
@@ -81,7 +82,7 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err = c.Events(ctx, client.EventsAfter{Follow: true}, func(client.StreamEvent) error {
+		err = c.Events(ctx, client.EventOptions{Follow: true}, func(client.StreamEvent) error {
 			return errors.New("there is nothing new")
 		})
 		if model.CodeOf(err) != model.CodeTimeout {
@@ -90,15 +91,15 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 	})
 }
 
-// If no node responds, Events fails after seconds, or after minutes when following. The Trouble callback receives the
+// If no node responds, Events fails after seconds, or after minutes when following. The OnRetry callback receives the
 // errors in the meantime.
 func TestEventsTimesOutWithoutNode(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, _ *apitest.Node, c *client.Client) {
 		fakeNet.frozen["a:1"], fakeNet.frozen["b:1"] = true, true
 		for _, follow := range []bool{false, true} {
 			start, errorCount := time.Now(), 0
-			err := c.Events(t.Context(), client.EventsAfter{
-				Since: "0", Follow: follow, Trouble: func(error) { errorCount++ },
+			err := c.Events(t.Context(), client.EventOptions{
+				AfterID: "0", Follow: follow, OnRetry: func(error) { errorCount++ },
 			}, func(client.StreamEvent) error { return nil })
 			elapsed, maxElapsed := time.Since(start), time.Minute
 			if follow {

@@ -20,9 +20,9 @@ func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) 
 	return getJSON[api.Job](ctx, c, "jobs/"+pathEscape(name))
 }
 
-// NextOf returns the next n scheduled times of a job after the given time. The result also lists days that match the
-// schedule but are excluded from it, for example by a calendar.
-func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
+// NextStarts returns the next n scheduled times of a job after the given time. The result also lists days that match
+// the schedule but are excluded from it, for example by a calendar.
+func (c *Client) NextStarts(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
 	query := url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}}
 	return getJSONWithQuery[api.NextStarts](ctx, c, "jobs/"+pathEscape(job)+"/next", query)
 }
@@ -44,7 +44,7 @@ func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.Fa
 }
 
 // Pause pauses a job, so that its scheduled starts are skipped.
-func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Pause], error) {
+func (c *Client) Pause(ctx context.Context, job string, s WindowOptions) (Answer[api.Pause], error) {
 	return sendJSON[api.Pause](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/pause",
 		api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason})
 }

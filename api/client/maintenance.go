@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Plan specifies the period and reason of a maintenance window.
-type Plan struct {
+// MaintenancePlan specifies the period and reason of a maintenance window.
+type MaintenancePlan struct {
 	// From is when the window begins. If it is zero, the window begins immediately.
 	From time.Time
 	// For is the length of the window, measured by the node's clock. If it is positive, Until is ignored.
@@ -20,7 +20,7 @@ type Plan struct {
 	Reason string
 }
 
-func (p Plan) body() api.MaintenanceBody {
+func (p MaintenancePlan) body() api.MaintenanceBody {
 	body := api.MaintenanceBody{PauseBody: api.PauseBody{Reason: p.Reason}}
 	if !p.From.IsZero() {
 		body.From = api.TimeOf(p.From)
@@ -38,20 +38,22 @@ func (p Plan) body() api.MaintenanceBody {
 
 // BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
-func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
+func (c *Client) BeginMaintenance(
+	ctx context.Context, scope, name string, p MaintenancePlan,
+) (Answer[api.Maintenance], error) {
 	return sendJSON[api.Maintenance](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name), p.body())
 }
 
-// Span specifies the duration and reason of a maintenance window or pause.
-type Span struct {
+// WindowOptions specifies the duration and reason of a maintenance window or pause.
+type WindowOptions struct {
 	For    time.Duration // 0 means until a user ends it
 	Reason string
 }
 
 // MaintenanceOn starts a maintenance window. It replaces the caller's window with the same scope and name.
-func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
+func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s WindowOptions) (Answer[api.Window], error) {
 	return sendJSON[api.Window](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name),
-		Plan{For: s.For, Reason: s.Reason}.body())
+		MaintenancePlan{For: s.For, Reason: s.Reason}.body())
 }
 
 // MaintenanceOff ends the caller's maintenance windows, or with force everybody's.

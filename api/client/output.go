@@ -72,17 +72,17 @@ func (o errorTaggingWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Pieces calls handle with each chunk of a machine's output. A chunk is an [api.OutputPiece] in JSON. There is at least
-// one chunk, even if the output is empty. If follow is true, Pieces waits for new output until the machine has a
-// result.
-func (c *Client) Pieces(
+// OutputPieces calls handle with each chunk of a machine's output. A chunk is an [api.OutputPiece] in JSON. There is at
+// least one chunk, even if the output is empty. If follow is true, OutputPieces waits for new output until the machine
+// has a result.
+func (c *Client) OutputPieces(
 	ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error,
 ) error {
-	return c.PiecesFrom(ctx, run, machine, 0, follow, handle)
+	return c.OutputPiecesFrom(ctx, run, machine, 0, follow, handle)
 }
 
-// PiecesFrom is like [Client.Pieces], but starts at the given byte offset in the output.
-func (c *Client) PiecesFrom(
+// OutputPiecesFrom is like [Client.OutputPieces], but starts at the given byte offset in the output.
+func (c *Client) OutputPiecesFrom(
 	ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error,
 ) error {
 	path := outputPath(run, machine)

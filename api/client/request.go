@@ -59,7 +59,7 @@ type request struct {
 }
 
 // send sends a request and returns the response. The caller must close the body. Any status other than 2xx and 304
-// becomes an error. If the cluster has no leader and [Config.Stale] is set, a read returns the node's local state.
+// becomes an error. If the cluster has no leader and [Config.AllowStale] is set, a read returns the node's local state.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if c.allowStale && r.method == http.MethodGet && !r.neverStale {
 		return c.readWithStaleFallback(ctx, r)
@@ -185,7 +185,7 @@ func (c *Client) sendToNode(
 	}
 	resp.Body = &cancelableBody{ReadCloser: resp.Body, cancel: cancel}
 
-	// Record what the headers say about the node, for Client.Unguarded and Client.Age.
+	// Record what the headers say about the node, for Client.SawAuthDisabled and Client.Staleness.
 	if resp.Header.Get("X-Saltpeter-Auth") == "none" {
 		node.authDisabled.Store(true)
 	}

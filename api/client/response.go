@@ -121,7 +121,7 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 			// Only the first page has notes about the names in the filters. Only the last has those on the history.
 			result.Notes = cmp.Or(result.Notes, notes)
 			result.Notes.HistoryFrom = notes.HistoryFrom
-			result.Notes.ShorterJobs = notes.ShorterJobs
+			result.Notes.ShorterHistoryJobs = notes.ShorterHistoryJobs
 		}
 
 		reachedLimit := limit > 0 && len(result.Raw) >= limit

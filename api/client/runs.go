@@ -23,8 +23,8 @@ func (c *Client) Run(ctx context.Context, id string) (Answer[api.Run], error) {
 	return getJSON[api.Run](ctx, c, "runs/"+pathEscape(id))
 }
 
-// RunGroups returns a run with its machines grouped by outcome and output.
-func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail], error) {
+// RunDetail returns a run with its machines grouped by outcome and output.
+func (c *Client) RunDetail(ctx context.Context, id string) (Answer[api.RunDetail], error) {
 	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
 }
 
@@ -37,9 +37,9 @@ func (c *Client) WaitRun(
 	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
 }
 
-// WaitNewest is like [Client.WaitRun], but watches the newest run of a job. The result is a list with that one run, or
-// an empty list if the job has never run.
-func (c *Client) WaitNewest(
+// WaitNewestRun is like [Client.WaitRun], but watches the newest run of a job. The result is a list with that one run,
+// or an empty list if the job has never run.
+func (c *Client) WaitNewestRun(
 	ctx context.Context, job, tag string, wait time.Duration,
 ) (result Answer[api.Page[api.Run]], newTag string, err error) {
 	return longPoll[api.Page[api.Run]](ctx, c, "runs", url.Values{"job": {job}, "limit": {"1"}}, tag, wait)
@@ -83,12 +83,12 @@ func (c *Client) Machine(ctx context.Context, run, machine string) (Answer[api.M
 
 // Start is a request for a manual run.
 type Start struct {
-	Job      string
-	Key      string // idempotency key; without one, a request with an unknown outcome is not retried
-	Note     string
-	Machines []string // nil means all; an empty list is rejected
-	Parent   string   // ID of the run that this run repeats
-	FailedOf string   // ID of a run to repeat on its failed machines; replaces Machines and Parent
+	Job            string
+	IdempotencyKey string // idempotency key; without one, a request with an unknown outcome is not retried
+	Note           string
+	Machines       []string // nil means all; an empty list is rejected
+	Parent         string   // ID of the run that this run repeats
+	RerunFailedOf  string   // ID of a run to repeat on its failed machines; replaces Machines and Parent
 
 	Parameters map[string]string // values for the job's parameters
 }
@@ -101,9 +101,10 @@ func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
 // newStartRequest returns the API request for a manual run. at is the time to start the run, or nil to start it now.
 func newStartRequest(s Start, at *api.Time) request {
 	body := api.StartBody{
-		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters, At: at,
+		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.RerunFailedOf, Parameters: s.Parameters,
+		At: at,
 	}
-	return newPostWithKey("jobs/"+pathEscape(s.Job)+"/runs", body, s.Key)
+	return newPostWithKey("jobs/"+pathEscape(s.Job)+"/runs", body, s.IdempotencyKey)
 }
 
 // newPostWithKey returns a POST request with an idempotency key. If key is empty, the request is not safe to repeat.

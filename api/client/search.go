@@ -126,7 +126,7 @@ func (s *searchStream) handleEvent(e sseEvent) error {
 		}
 		s.pageEnd = &end
 	case "error":
-		var problem api.Problem
+		var problem api.ErrorBody
 		if err := decodeSearchEvent(e, &problem); err != nil {
 			return err
 		}

@@ -37,17 +37,17 @@ func (c *Client) Fleet(ctx context.Context) (List[api.FleetMachine], error) {
 	return listAll[api.FleetMachine](ctx, c, "machines", nil, noLimit)
 }
 
-// DoctorAll diagnoses the connections to all machines, one page of machines per call. Pass "" as after for the first
-// page, and then the Next field of the previous response.
-func (c *Client) DoctorAll(ctx context.Context, after string) (Answer[api.Diagnosis], error) {
+// DiagnoseFleet diagnoses the connections to all machines, one page of machines per call. Pass "" as after for the
+// first page, and then the Next field of the previous response.
+func (c *Client) DiagnoseFleet(ctx context.Context, after string) (Answer[api.Diagnosis], error) {
 	body := api.DoctorBody{All: true, After: after}
 	return doJSONRequest[api.Diagnosis](ctx, c, request{
 		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,
 	})
 }
 
-// Doctor diagnoses the connections between the responding node, Salt and the named machines.
-func (c *Client) Doctor(ctx context.Context, machines []string) (Answer[api.Health], error) {
+// Diagnose diagnoses the connections between the responding node, Salt and the named machines.
+func (c *Client) Diagnose(ctx context.Context, machines []string) (Answer[api.Health], error) {
 	body := api.DoctorBody{Machines: machines}
 	return doJSONRequest[api.Health](ctx, c, request{
 		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,

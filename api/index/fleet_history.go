@@ -94,7 +94,7 @@ type olderResultFilter struct {
 // run's list of machines. The slice is valid until the next call.
 func (f *olderResultFilter) targetIndexesToLoad(view View, runNum uint64) []uint32 {
 	f.needed = f.needed[:0]
-	view.Outcomes(runNum, func(i uint32, name string, state model.TargetState) bool {
+	view.TargetStates(runNum, func(i uint32, name string, state model.TargetState) bool {
 		if int(i) == len(f.fullMachineAt) { // i counts up from 0, so one more element is enough
 			f.fullMachineAt = append(f.fullMachineAt, "")
 		}
@@ -124,6 +124,6 @@ func (m *Machine) hasRoomForOlderResult(state model.TargetState) bool {
 		return true
 	}
 	// A success shows when the machine last reported.
-	lastReportUnknown := m.Heard == 0
+	lastReportUnknown := m.LastReportMillis == 0
 	return lastReportUnknown && state == model.OK
 }

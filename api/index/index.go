@@ -30,8 +30,8 @@ type View interface {
 	// Runs and RunsOfJob yield the runs that are numbered below the given number, newest first.
 	Runs(before uint64, yield func(*model.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*model.Run) bool)
-	// Outcomes yields the position, name and state of each machine in a run. It is much faster than TargetsOf.
-	Outcomes(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
+	// TargetStates yields the position, name and state of each machine in a run. It is much faster than TargetsOf.
+	TargetStates(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
 	// TargetsOf yields the full result of each machine in a run. The from argument is the index of the first machine to
 	// yield.
 	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)

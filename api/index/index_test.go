@@ -48,7 +48,7 @@ func (r *fakeView) TargetsOf(num uint64, from uint32, yield func(model.Target) b
 	}
 }
 
-func (r *fakeView) Outcomes(num uint64, yield func(uint32, string, model.TargetState) bool) {
+func (r *fakeView) TargetStates(num uint64, yield func(uint32, string, model.TargetState) bool) {
 	r.TargetsOf(num, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
@@ -231,8 +231,8 @@ func TestSummarizeJobLimitsStreak(t *testing.T) {
 			Num: num + 1, Job: "j", State: model.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10,
 		})
 	}
-	if j := summarizeJob(r, "j"); j.InARow != MaxInARow || len(j.Recent) != maxRecent || j.Usual != 0 {
-		t.Errorf("InARow = %d, %d recent runs, want MaxInARow, maxRecent and Usual 0", j.InARow, len(j.Recent))
+	if j := summarizeJob(r, "j"); j.Streak != MaxStreak || len(j.Recent) != maxRecent || j.Usual != 0 {
+		t.Errorf("InARow = %d, %d recent runs, want MaxInARow, maxRecent and Usual 0", j.Streak, len(j.Recent))
 	}
 }
 

@@ -12,24 +12,24 @@ import (
 // Job summarizes a job's recent runs.
 type Job struct {
 	Recent []RecentRun // most recent runs, oldest first
-	// InARow is the length of the current streak: the number of consecutive finished runs that all failed, or all did
-	// not fail. Counting stops at MaxInARow.
-	InARow int
+	// Streak is the length of the current streak: the number of consecutive finished runs that all failed, or all did
+	// not fail. Counting stops at MaxStreak.
+	Streak int
 	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
 	// Expected is the duration that forecasts assume for the next run. It equals Usual, unless the latest runs were all
 	// slower or all faster.
 	Expected time.Duration
 }
 
-// MaxInARow caps Job.InARow, the length of a job's streak of failures or successes.
-const MaxInARow = 100
+// MaxStreak caps Job.Streak, the length of a job's streak of failures or successes.
+const MaxStreak = 100
 
 // RecentRun is the part of a run that a job's summary stores.
 type RecentRun struct {
-	ID    string
-	At    int64 // scheduled time, or else creation time, in Unix ms
-	Took  int64 // duration in ms; 0 until the run is finished
-	State model.RunState
+	ID             string
+	AtMillis       int64 // scheduled time, or else creation time, in Unix ms
+	DurationMillis int64 // duration in ms; 0 until the run is finished
+	State          model.RunState
 	// Failed reports whether the run counts as a failure of its job; see [model.Run.FailsJob].
 	Failed bool
 	Class  model.RunClass
@@ -86,7 +86,7 @@ func summarizeJob(view View, name string) *Job {
 	})
 
 	slices.Reverse(job.Recent)
-	job.InARow = streak.length
+	job.Streak = streak.length
 	job.Usual = medianDuration(job.Recent)
 	job.Expected = expectedDuration(job.Recent, job.Usual)
 	return job
@@ -102,7 +102,7 @@ type runStreak struct {
 // addOlderRun extends the streak if r has the same outcome as the runs in it, and ends the streak otherwise. Add runs
 // from newest to oldest.
 func (s *runStreak) addOlderRun(r *model.Run) {
-	hasFinalOutcome := r.State.Final() && !r.TriedAgain() // TriedAgain includes a retry that is only planned
+	hasFinalOutcome := r.State.Final() && !r.HasRetry() // HasRetry includes a retry that is only planned
 	if s.ended || !hasFinalOutcome {
 		return
 	}
@@ -116,13 +116,13 @@ func (s *runStreak) addOlderRun(r *model.Run) {
 	s.length++
 }
 
-func (s *runStreak) mayGrow() bool { return !s.ended && s.length < MaxInARow }
+func (s *runStreak) mayGrow() bool { return !s.ended && s.length < MaxStreak }
 
 func toRecentRun(r *model.Run) RecentRun {
 	scheduledMillis := r.Tick * 1000 // Tick is in Unix seconds, and 0 if the run was not scheduled
 	recent := RecentRun{
 		ID:        r.ID,
-		At:        cmp.Or(scheduledMillis, r.ClaimedMillis),
+		AtMillis:  cmp.Or(scheduledMillis, r.ClaimedMillis),
 		State:     r.State,
 		Failed:    r.FailsJob(),
 		Class:     r.Class(),
@@ -130,7 +130,7 @@ func toRecentRun(r *model.Run) RecentRun {
 		isPartial: len(r.Machines) > 0,
 	}
 	if r.State.Final() {
-		recent.Took = r.EndedMillis - RunStartMillis(r)
+		recent.DurationMillis = r.EndedMillis - RunStartMillis(r)
 	}
 	return recent
 }
@@ -141,7 +141,7 @@ func medianDuration(runs []RecentRun) time.Duration {
 	for _, r := range runs {
 		// Catch-up runs would distort the median: they have few machines, and can outnumber the scheduled runs.
 		if r.State == model.RunOK && !r.isCatchUp {
-			durations = append(durations, max(r.Took, 1)) // 0 would mean unknown
+			durations = append(durations, max(r.DurationMillis, 1)) // 0 would mean unknown
 		}
 	}
 	if len(durations) == 0 {
@@ -163,7 +163,7 @@ func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 	for _, r := range slices.Backward(runs) {
 		ranOnAllMachines := !r.isCatchUp && !r.isPartial
 		if r.State == model.RunOK && ranOnAllMachines && len(latest) < latestRunCount {
-			latest = append(latest, time.Duration(max(r.Took, 1))*time.Millisecond)
+			latest = append(latest, time.Duration(max(r.DurationMillis, 1))*time.Millisecond)
 		}
 	}
 	if len(latest) < latestRunCount {

@@ -9,32 +9,32 @@ import (
 
 // Machine summarizes a machine's recent results.
 type Machine struct {
-	Name    string
-	Results []MachineResult // most recent results, oldest first
-	Failed  []MachineResult // most recent failures, oldest first
-	Heard   int64           // when the machine last reported, in Unix ms; 0 if never
-	Version string          // version of the wrapper, the program that sent the report
-	Host    string          // host name that the wrapper reported
+	Name             string
+	Results          []MachineResult // most recent results, oldest first
+	Failed           []MachineResult // most recent failures, oldest first
+	LastReportMillis int64           // when the machine last reported, in Unix ms; 0 if never
+	WrapperVersion   string          // version of the wrapper, the program that sent the report
+	Host             string          // host name that the wrapper reported
 }
 
 // MachineResult is the outcome, or the current state, of one run on one machine.
 type MachineResult struct {
-	Run       uint64 // the run's number
-	Began, At int64  // start and end in Unix ms; At is 0 until there is an outcome
-	State     model.TargetState
-	EndReason model.EndReason
-	Target    uint32 // the machine's position in the run
+	Run                    uint64 // the run's number
+	StartMillis, EndMillis int64  // start and end in Unix ms; EndMillis is 0 until there is an outcome
+	State                  model.TargetState
+	EndReason              model.EndReason
+	Target                 uint32 // the machine's position in the run
 }
 
 // recordResult adds or updates the machine's result in run r.
 func (m *Machine) recordResult(r *model.Run, t *model.Target) {
 	res := MachineResult{
-		Run:       r.Num,
-		Target:    t.Ref.Target,
-		Began:     cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
-		At:        t.EndedMillis,
-		State:     t.State,
-		EndReason: t.EndReason,
+		Run:         r.Num,
+		Target:      t.Ref.Target,
+		StartMillis: cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
+		EndMillis:   t.EndedMillis,
+		State:       t.State,
+		EndReason:   t.EndReason,
 	}
 	m.Results = putRecentResult(m.Results, res)
 	if IsFailure(t.State) {
@@ -45,9 +45,9 @@ func (m *Machine) recordResult(r *model.Run, t *model.Target) {
 
 	// Results arrive in any order. Keep the wrapper version and host name of the newest report.
 	reportedAt := lastSeenMillis(t)
-	if reportedAt != 0 && reportedAt >= m.Heard {
-		m.Heard = reportedAt
-		m.Version = cmp.Or(t.WrapperVersion, m.Version)
+	if reportedAt != 0 && reportedAt >= m.LastReportMillis {
+		m.LastReportMillis = reportedAt
+		m.WrapperVersion = cmp.Or(t.WrapperVersion, m.WrapperVersion)
 		m.Host = cmp.Or(t.Host, m.Host)
 	}
 }
@@ -60,7 +60,7 @@ func lastSeenMillis(t *model.Target) int64 {
 	switch t.State {
 	case model.OK, model.Failed, model.TimedOut:
 		// The cluster assumes a result for a machine that goes silent. Such a result is not a report.
-		if !t.Presumed {
+		if !t.Assumed {
 			return max(at, t.EndedMillis)
 		}
 	}

@@ -86,7 +86,7 @@ func jobInLegacyFormat(j *model.Job) map[string]any {
 		"utc":     false,
 		"timeout": int64(j.Timeout.Seconds()),
 	}
-	maps.Copy(out, decodeObjectOrEmpty(j.Written)) // the keys that the user wrote replace these defaults
+	maps.Copy(out, decodeObjectOrEmpty(j.AsWritten)) // the keys that the user wrote replace these defaults
 
 	// The command and the group must be strings. Any other type leaves the old UI's job list empty.
 	out["command"] = j.Command

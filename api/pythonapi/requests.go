@@ -35,7 +35,7 @@ func (c *browserConn) handleRequest(ctx context.Context, req browserRequest) err
 	}
 	if rejection != nil {
 		c.Log.Info("refused what the Python program's web UI asked for", "err", rejection)
-		return c.send(ctx, map[string]string{"type": "error", "message": api.NewProblem(rejection).Detail})
+		return c.send(ctx, map[string]string{"type": "error", "message": api.NewErrorBody(rejection).Detail})
 	}
 
 	c.updateSubscriptions(req)
@@ -48,7 +48,7 @@ func (c *browserConn) startRun(ctx context.Context, job string) error {
 		return forbiddenError()
 	}
 	idempotencyKey := "ws-" + rand.Text()
-	_, err := c.pageReq.Start(ctx, model.StartRequest{Job: job, Key: idempotencyKey})
+	_, err := c.pageReq.Start(ctx, model.StartRequest{Job: job, IdempotencyKey: idempotencyKey})
 	return err
 }
 
@@ -125,7 +125,7 @@ func (s *legacyAPIService) killRuns(ctx context.Context, pageReq *server.PageReq
 	}
 
 	var runIDs []string
-	for r := range view.Unfinished {
+	for r := range view.UnfinishedRuns {
 		if r.Job == scope.job && (scope.runID == "" || r.ID == scope.runID) {
 			runIDs = append(runIDs, r.ID)
 		}

@@ -41,7 +41,7 @@ func TestConfigMasksCredentialsInURLs(t *testing.T) {
 		`{"elasticsearch":"http://a:9200, http://u:hunter2@b"}`:     `"http://a:9200,http://u:***@b"`,
 	} {
 		n := apitest.New()
-		n.Configure(func(s *model.Settings) { s.Written = []byte(written) })
+		n.Configure(func(s *model.Settings) { s.AsWritten = []byte(written) })
 		_, text := mustRequest(t, http.MethodGet, startServer(t, n)+"/config", "")
 		if !strings.Contains(text, want) || strings.Contains(text, "hunter2") {
 			t.Errorf("%s: response = %s, want %s and no secret", written, text, want)
@@ -52,11 +52,11 @@ func TestConfigMasksCredentialsInURLs(t *testing.T) {
 func TestConfigMasksSecrets(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", func(s *model.JobStatus) {
-		s.Job.Written = json.RawMessage(
+		s.Job.AsWritten = json.RawMessage(
 			`{"command":"x","schedule":"0 2 * * *","env":{"PASSWORD":"hunter2"},"targets":"*","note":5}`)
 	})
 	n.Configure(func(s *model.Settings) {
-		s.Written = []byte(
+		s.AsWritten = []byte(
 			`{"elasticsearch":["http://es:hunter2@10.0.0.1:9200"],"api_password":"hunter2","password_file":"/etc/pw"}`)
 	})
 	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db-1", FromMillis: 1})

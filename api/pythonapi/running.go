@@ -35,7 +35,7 @@ func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest)
 // listActiveRuns returns a JSON object that maps the ID of each unfinished run to its activeRun, newest first.
 func listActiveRuns(view summary.View) orderedObject {
 	out := orderedObject{}
-	for r := range view.Unfinished {
+	for r := range view.UnfinishedRuns {
 		out = append(out, orderedObjectEntry{key: r.ID, value: newActiveRun(r, unfinishedMachines(view, r))})
 	}
 	slices.Reverse(out)
@@ -109,9 +109,9 @@ func newStatusSnapshot(view summary.View) *statusSnapshot {
 	const fromFirstJob = ""
 	view.Jobs(fromFirstJob, func(j model.JobStatus) bool {
 		if j.LastRun != nil {
-			// LastRun may be unfinished, so the result comes from LastEnd, which is a finished run. A job without
+			// LastRun may be unfinished, so the result comes from StatusRun, which is a finished run. A job without
 			// a finished run counts as OK, unless it has an open problem.
-			ok := (j.LastEnd == nil || j.LastEnd.State == model.RunOK) && len(j.Problems) == 0
+			ok := (j.StatusRun == nil || j.StatusRun.State == model.RunOK) && len(j.Problems) == 0
 			snapshot.lastRuns[j.Job.Name] = lastRunSummary{Run: formatTime(j.LastRun.ClaimedMillis), OK: ok}
 		}
 		return true

@@ -54,7 +54,7 @@ type legacyAPIService struct {
 
 // Mount adds the routes of the Python Saltpeter to cfg.Server.
 func Mount(cfg Config) {
-	s := &legacyAPIService{Config: cfg, Node: cfg.Server.ViewersNode()}
+	s := &legacyAPIService{Config: cfg, Node: cfg.Server.NodeForViewers()}
 	s.Log = cmp.Or(s.Log, slog.New(slog.DiscardHandler))
 	if s.Now == nil {
 		s.Now = time.Now
@@ -78,7 +78,7 @@ func Mount(cfg Config) {
 
 // httpRoute describes one HTTP route. Its handle function returns the value to send as JSON.
 type httpRoute struct {
-	need   server.Need // the permission that the caller must have
+	need   server.Permission // the permission that the caller must have
 	method string
 	handle func(r *http.Request, pageReq *server.PageRequest) (any, error)
 }
@@ -132,7 +132,7 @@ func (s *legacyAPIService) callRouteHandler(
 		return route.handle(r, pageReq)
 	}
 	var response any
-	err = pageReq.InTurn(r.Context(), func(ctx context.Context) (err error) {
+	err = pageReq.LimitRead(r.Context(), func(ctx context.Context) (err error) {
 		response, err = route.handle(r.WithContext(ctx), pageReq)
 		return err
 	})
@@ -142,7 +142,7 @@ func (s *legacyAPIService) callRouteHandler(
 // sendError sends err as JSON in the Python Saltpeter's format. The HTTP status is the one that the current API would
 // use.
 func (s *legacyAPIService) sendError(w http.ResponseWriter, err error) {
-	problem := api.NewProblem(err)
+	problem := api.NewErrorBody(err)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(problem.Status)
 	text := problem.Detail

@@ -123,7 +123,7 @@ func (s *legacyAPIService) addOutputToResults(
 	view.TargetsOf(run, 0, func(t model.Target) bool {
 		result := results[t.Machine]
 		switch {
-		case t.Stored == 0: // the size of the stored output
+		case t.StoredBytes == 0: // the size of the stored output
 			result.Output = t.Text // there is no output, so show the explanation of the machine's state
 		case *budget <= 0:
 			result.Output = truncationNotice
@@ -158,6 +158,6 @@ func (s *legacyAPIService) readOutput(
 	}
 	complete = int64(n) == output.Size()
 	const chunkOffset = 0
-	withGapMarkers := api.Marked(buf[:n], chunkOffset, output.Gaps(), complete)
+	withGapMarkers := api.MarkGaps(buf[:n], chunkOffset, output.Gaps(), complete)
 	return string(withGapMarkers), complete
 }

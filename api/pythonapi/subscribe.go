@@ -122,7 +122,7 @@ func (s *jobOutputSubscription) sendOutput(ctx context.Context, view summary.Vie
 	s.hasMore = false
 	const fromFirstMachine = 0
 	view.TargetsOf(s.runNum, fromFirstMachine, func(t model.Target) bool {
-		storedBytes := int64(t.Stored) //nolint:gosec // the size fits in an int64
+		storedBytes := int64(t.StoredBytes) //nolint:gosec // the size fits in an int64
 		for s.positions[t.Ref.Target].bytes < storedBytes {
 			if budget <= 0 {
 				s.hasMore = true
@@ -169,7 +169,7 @@ func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *mode
 
 	end := pos.bytes + int64(len(buf))
 	isLastChunk := t.State.Final() && end >= output.Size()
-	withGapMarkers := api.Marked(buf, pos.bytes, output.Gaps(), isLastChunk)
+	withGapMarkers := api.MarkGaps(buf, pos.bytes, output.Gaps(), isLastChunk)
 	text, units := textWithUTF16Length(withGapMarkers)
 	err = s.send(ctx, map[string]any{
 		"type":         "output_chunk",

@@ -42,7 +42,7 @@ func (c *browserConn) sendTimeline(ctx context.Context, req *timelineRequest) er
 	}
 
 	var events []timelineEvent
-	err = c.pageReq.InTurn(ctx, func(ctx context.Context) error {
+	err = c.pageReq.LimitRead(ctx, func(ctx context.Context) error {
 		events = collectTimelineEvents(ctx, view, from, to)
 		return nil
 	})

@@ -11,14 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Need identifies the permission that a route or page requires.
-type Need int
+// Permission identifies the permission that a route or page requires.
+type Permission int
 
 // The permissions that routes and pages can require.
 const (
 	// NeedCluster is the permission to change the cluster. It is the zero value, so a route that names no permission
 	// requires the highest role.
-	NeedCluster Need = iota
+	NeedCluster Permission = iota
 	// NeedRead is the permission to read the replicated state.
 	NeedRead
 	// NeedStart is the permission to start runs.
@@ -50,7 +50,7 @@ type permission struct {
 // isWrite reports whether the permission is for a write, which is any action that requires a higher role than viewer.
 func (p permission) isWrite() bool { return p.minRole > model.RoleViewer }
 
-// permissions maps each Need to its permission. docs/security.md shows the same table.
+// permissions maps each Permission to its permission. docs/security.md shows the same table.
 var permissions = [...]permission{
 	NeedRead:  {"read jobs, runs, output, status, members, metrics", model.RoleViewer},
 	NeedStart: {"start runs", model.RoleOperator},
@@ -73,7 +73,7 @@ var permissions = [...]permission{
 const noRole model.Role = 0
 
 // authorize returns an error unless the caller has the given permission. It logs rejected requests.
-func (c *apiCall) authorize(need Need) error {
+func (c *apiCall) authorize(need Permission) error {
 	c.need = need
 	err := c.checkAccess(need)
 	switch model.CodeOf(err) {
@@ -84,7 +84,7 @@ func (c *apiCall) authorize(need Need) error {
 }
 
 // checkAccess is like authorize, but logs nothing. It also stores the caller's identity in c.
-func (c *apiCall) checkAccess(need Need) error {
+func (c *apiCall) checkAccess(need Permission) error {
 	// Use this node's copy of the settings, so that access can be checked without a leader.
 	view, err := c.localView()
 	if err == nil && view.Settings().Auth == "none" {
@@ -112,7 +112,7 @@ func (c *apiCall) checkAccess(need Need) error {
 	c.actor.Name = caller.name
 	c.actor.Groups = caller.groups
 	c.actor.TokenHash = caller.tokenHash
-	c.actor.KeyPrefix = c.idempotencyKeyPrefix(view)
+	c.actor.IdempotencyPrefix = c.idempotencyKeyPrefix(view)
 	c.useCallersNode()
 
 	// Decide whether the caller may go ahead.
@@ -140,7 +140,7 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	}
 
 	// The caller sent no token. Ask for one, unless this node is not ready to check tokens.
-	if !c.node.Contact().Working {
+	if !c.node.LastLeaderContact().IsMember {
 		return c.notClusterMemberError()
 	}
 	if view.Revision().Number == 0 {
@@ -187,7 +187,7 @@ func (c *apiCall) checkLoopbackHost() error {
 		return nil
 	}
 	switch strings.ToLower(strings.TrimSuffix(host, ".")) {
-	case "", "localhost", strings.ToLower(c.node.Contact().Name):
+	case "", "localhost", strings.ToLower(c.node.LastLeaderContact().NodeName):
 		return nil
 	}
 

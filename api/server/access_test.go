@@ -60,7 +60,7 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 type fakeMembers struct{ server.Members }
 
 func (fakeMembers) Cluster(context.Context) (api.Cluster, error) { return api.Cluster{}, nil }
-func (fakeMembers) Transfer(context.Context, model.Actor, string) (api.Transferred, error) {
+func (fakeMembers) TransferLeader(context.Context, model.Actor, string) (api.Transferred, error) {
 	return api.Transferred{}, nil
 }
 
@@ -157,7 +157,8 @@ func TestAccessMatrix(t *testing.T) {
 				}
 				assertRejection(t, resp, want, cred, minRole, len(n.Actors()) > before)
 				if actors := n.Actors(); len(actors) > before && mode.name == "network" &&
-					(actors[before].Name != cred || actors[before].Origin == "" || actors[before].Request != "req-1") {
+					(actors[before].Name != cred || actors[before].Origin == "" ||
+						actors[before].RequestID != "req-1") {
 					t.Errorf("%q, %s: actor = %+v, want the token name, origin and request ID",
 						cred, route.request, actors[before])
 				}
@@ -470,7 +471,7 @@ func TestSocketIdentifiesPeer(t *testing.T) {
 	defer resp.Body.Close()
 	var identity api.Whoami
 	if err := json.Unmarshal(mustReadBody(t, resp), &identity); err != nil || identity.Role != "admin" ||
-		identity.How != "socket" || identity.Name == "unknown user" {
+		identity.AuthMethod != "socket" || identity.Name == "unknown user" {
 		t.Errorf("identity = %+v, %v, want a named admin identified by the socket", identity, err)
 	}
 	httpClient.CloseIdleConnections()
@@ -675,7 +676,8 @@ func TestActorIdentifiesTokenAndOwnerOfKeys(t *testing.T) {
 				"X-Forwarded-Proto: https")
 
 			actors := n.Actors()
-			if got := actors[len(actors)-1]; got.TokenHash != test.wantHash || got.KeyPrefix != test.wantPrefix {
+			if got := actors[len(actors)-1]; got.TokenHash != test.wantHash ||
+				got.IdempotencyPrefix != test.wantPrefix {
 				t.Errorf("actor = %+v, want the hash %s and the prefix %q", got, test.wantHash, test.wantPrefix)
 			}
 		})
@@ -715,7 +717,7 @@ func TestViewerDoesNotSeeHeartbeatURL(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	n.AddJob("beat", func(j *model.JobStatus) {
 		j.Job.HeartbeatURL = "https://hc.example/s3cret"
-		j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/s3cret"}`)
+		j.Job.AsWritten = []byte(`{"heartbeat_url": "https://hc.example/s3cret"}`)
 	})
 	h := newServer(t, n).Handler(server.OriginNetwork)
 

@@ -20,10 +20,10 @@ func (c *apiCall) getUserActivityLog() error {
 // parseActivityQuery parses the filters of a request for the list of user actions.
 func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 	query := summary.ActivityQuery{
-		Person: c.params["person"],
-		Kinds:  summary.SplitNames(c.params["kind"]),
-		Group:  c.params["group"],
-		Tokens: c.caller.role >= permissions[needTokens].minRole,
+		Person:        c.params["person"],
+		Kinds:         summary.SplitNames(c.params["kind"]),
+		Group:         c.params["group"],
+		IncludeTokens: c.caller.role >= permissions[needTokens].minRole,
 	}
 
 	limit, before := c.parseNumericPagination(cursorActivity, int64Key)
@@ -34,7 +34,7 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 		if !slices.Contains(api.ActionKinds(), kind) {
 			c.recordParamError(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
 		}
-		if kind == api.ActionToken && !query.Tokens {
+		if kind == api.ActionToken && !query.IncludeTokens {
 			c.recordParamError(model.Errorf(model.CodeForbidden, "listing tokens needs the role %s",
 				permissions[needTokens].minRole))
 		}

@@ -59,12 +59,12 @@ func mustReadBody(t *testing.T, resp *http.Response) []byte {
 	return b
 }
 
-func mustReadProblem(t *testing.T, resp *http.Response) api.Problem {
+func mustReadProblem(t *testing.T, resp *http.Response) api.ErrorBody {
 	t.Helper()
 	if got := resp.Header.Get("Content-Type"); got != "application/problem+json" {
 		t.Errorf("content type = %q, want application/problem+json", got)
 	}
-	var p api.Problem
+	var p api.ErrorBody
 	if err := json.Unmarshal(mustReadBody(t, resp), &p); err != nil {
 		t.Fatal(err)
 	}
@@ -219,16 +219,16 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 	}
 }
 
-// panickingNode panics in Source, before a response has started, and in its feed, in the middle of a response.
+// panickingNode panics in JobSource, before a response has started, and in its feed, in the middle of a response.
 type panickingNode struct{ *apitest.Node }
 
-func (panickingNode) Source(string, model.Digest) string { panic("no such thing") }
-func (panickingNode) Events() summary.Feed               { return panickingFeed{} }
+func (panickingNode) JobSource(string, model.Digest) string { panic("no such thing") }
+func (panickingNode) Events() summary.Feed                  { return panickingFeed{} }
 
 type panickingFeed struct{ summary.Feed }
 
 func (panickingFeed) Bounds() (first, next uint64) { return 1, 1 }
-func (panickingFeed) Moved() <-chan struct{}       { panic("no such event") }
+func (panickingFeed) Changed() <-chan struct{}     { panic("no such event") }
 
 // A panic is logged with its stack, and is reported to the client if the response has not started yet.
 func TestHandlerPanicIsReported(t *testing.T) {
@@ -279,7 +279,7 @@ func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 		resp := doRequest(h, test.method, "/api/v1/"+test.path, body, test.header)
 		p := mustReadProblem(t, resp)
 		if p.Code != model.CodeTimeout || p.Retryable != test.retry ||
-			(resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
+			(resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.CheckBeforeRetryHint) == test.retry {
 			t.Errorf("%s %s %s: problem = %+v, want a timeout, retryable only if idempotent",
 				test.method, test.path, test.header, p)
 		}

@@ -122,7 +122,7 @@ func (c *apiCall) lookupValidToken(view summary.View, hash model.Digest, limitKe
 	// many failures is probably guessing, and gets no second lookup.
 	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
 		fresh, err := c.readFreshState()
-		if err != nil && !c.node.Contact().Working { // Working: this node is a working member of the cluster
+		if err != nil && !c.node.LastLeaderContact().IsMember { // Working: this node is a working member of the cluster
 			return token, c.notClusterMemberError()
 		}
 		if err != nil {
@@ -164,8 +164,8 @@ func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 		return c.recheckToken(c.freshView)
 	}
 
-	contact := c.node.Contact()
-	leaderReachable := contact.Leader != "" && contact.Working
+	contact := c.node.LastLeaderContact()
+	leaderReachable := contact.Leader != "" && contact.IsMember
 	if !leaderReachable && !perm.isWrite() {
 		return nil
 	}

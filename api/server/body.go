@@ -87,7 +87,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 		}
 		field, known := fields[key]
 		if !known {
-			bodyErr.Problems = append(bodyErr.Problems, model.Problem{
+			bodyErr.Problems = append(bodyErr.Problems, model.Diagnostic{
 				Path:    "/" + escapeJSONPointer(key),
 				Message: "unknown key",
 				Hint:    "allowed: " + strings.Join(slices.Sorted(maps.Keys(fields)), ", "),
@@ -95,7 +95,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 			continue
 		}
 		if err := json.Unmarshal(object[key], field); err != nil {
-			bodyErr.Problems = append(bodyErr.Problems, model.Problem{
+			bodyErr.Problems = append(bodyErr.Problems, model.Diagnostic{
 				Path: "/" + escapeJSONPointer(key), Message: describeJSONTypeError(err),
 			})
 		}
@@ -141,7 +141,7 @@ func malformedJSONError(raw []byte, err error) error {
 	col := max(len(before)-lineStart, 1)
 
 	e := model.Errorf(model.CodeInvalid, "the body is not valid JSON: %w", err)
-	e.Problems = []model.Problem{{Line: line, Col: col, Message: err.Error()}}
+	e.Problems = []model.Diagnostic{{Line: line, Col: col, Message: err.Error()}}
 	return e
 }
 
@@ -215,6 +215,6 @@ func checkMachineSelection(names []string) ([]string, error) {
 func invalidFieldError(key, message, hint string) error {
 	e := model.Errorf(model.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
 		WithHint("%s", hint)
-	e.Problems = []model.Problem{{Path: "/" + key, Message: message, Hint: hint}}
+	e.Problems = []model.Diagnostic{{Path: "/" + key, Message: message, Hint: hint}}
 	return e
 }

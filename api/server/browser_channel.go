@@ -54,8 +54,8 @@ func (c *apiCall) secureBaseURL() string {
 	return "https://" + requestedHost(c.r)
 }
 
-// SignInElsewhere returns the https address to use if the browser must not send a token here, and otherwise "".
-func (s *Server) SignInElsewhere(w http.ResponseWriter, r *http.Request, origin Origin) (baseURL string) {
+// SecureSignInURL returns the https address to use if the browser must not send a token here, and otherwise "".
+func (s *Server) SecureSignInURL(w http.ResponseWriter, r *http.Request, origin Origin) (baseURL string) {
 	c := s.newCall(w, r, origin)
 	if c.checkBrowserChannel() == nil {
 		return ""

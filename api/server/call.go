@@ -33,7 +33,7 @@ type apiCall struct {
 	actor      model.Actor // identifies the caller and the request in writes and logs
 	params     queryParams
 	paramErr   error      // error for the first invalid parameter
-	need       Need       // permission that the route requires
+	need       Permission // permission that the route requires
 	minRole    model.Role // lowest role that has the permission
 	caller     principal
 	fromCookie bool // true if the token came from a cookie
@@ -56,7 +56,7 @@ func (c *apiCall) useCallersNode() {
 	}
 }
 
-// routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
+// routeFunc serves one route. If it returns an error, the client gets the error as an api.ErrorBody.
 type routeFunc func(*apiCall) error
 
 // readStateForRequest reads the replicated state with the consistency that the request asks for: "strong" includes
@@ -115,13 +115,13 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 // heard from the leader. Clients can use them to estimate how old a stale read is.
 func (c *apiCall) setLeaderHeaders() {
 	h := c.w.Header()
-	contact := c.node.Contact()
-	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.Name))
+	contact := c.node.LastLeaderContact()
+	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.NodeName))
 	h.Set("X-Saltpeter-Known-Leader", strconv.FormatBool(contact.Leader != ""))
 	if contact.Leader != "" {
 		h.Set("X-Saltpeter-Leader", url.PathEscape(contact.Leader))
 	}
-	if contact.Known {
+	if contact.HadContact {
 		h.Set("X-Saltpeter-Last-Contact", strconv.FormatInt(contact.Age.Milliseconds(), 10))
 	}
 }
@@ -182,7 +182,7 @@ func (c *apiCall) inTurn(ctx context.Context, read func(context.Context) error) 
 	if c.isAdmin() {
 		return read(ctx)
 	}
-	return c.backend().summaries.InTurn(ctx, read)
+	return c.backend().summaries.LimitRead(ctx, read)
 }
 
 // computeInTurn is like inTurn, for code that takes its context from c.
@@ -218,7 +218,7 @@ func (c *apiCall) writeBody(p []byte) {
 }
 
 func (c *apiCall) logClientGone(err error) {
-	c.log.Debug("client is gone", "request", c.actor.Request, "err", err)
+	c.log.Debug("client is gone", "request", c.actor.RequestID, "err", err)
 }
 
 func computeETag(body []byte) string {

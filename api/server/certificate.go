@@ -162,7 +162,7 @@ func (s *Server) Certificate() *api.Certificate {
 }
 
 func (c *apiCall) getAuthority() error {
-	text, err := c.srv.cfg.Authorities()
+	text, err := c.srv.cfg.CAPEM()
 	return c.respondOrError(api.Authority{PEM: string(text), InUse: !c.srv.hasCertificateFiles()}, err)
 }
 

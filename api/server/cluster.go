@@ -18,16 +18,16 @@ type Members interface {
 	// Init makes this node the first member of a new cluster. The node restarts after responding. Unless force is set,
 	// Init fails if another cluster may already exist.
 	Init(ctx context.Context, by model.Actor, force bool) (api.ClusterBegun, error)
-	// Moved records an admin's confirmation that this node has moved to a new address, and that no other node is
+	// ConfirmMove records an admin's confirmation that this node has moved to a new address, and that no other node is
 	// running on a copy of its data directory.
-	Moved(ctx context.Context, by model.Actor) (api.Member, error)
+	ConfirmMove(ctx context.Context, by model.Actor) (api.Member, error)
 	// Remove removes the member with the given name or ID from the cluster. With force, it proceeds even if the
 	// remaining cluster can't tolerate a failure, or if output on an unreachable member is lost.
 	Remove(ctx context.Context, by model.Actor, node string, force bool) (api.Removed, error)
 	// Leave is like Remove, but removes this node.
 	Leave(ctx context.Context, by model.Actor, force bool) (api.Removed, error)
-	// Transfer transfers leadership to the named member, or to the most up-to-date member if node is empty.
-	Transfer(ctx context.Context, by model.Actor, node string) (api.Transferred, error)
+	// TransferLeader transfers leadership to the named member, or to the most up-to-date member if node is empty.
+	TransferLeader(ctx context.Context, by model.Actor, node string) (api.Transferred, error)
 }
 
 func (c *apiCall) removeMember() error {

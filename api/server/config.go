@@ -14,7 +14,7 @@ func (c *apiCall) listConfigRevisions() error {
 	limit, before := c.parseNumericPagination(cursorConfig, uint64Key)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := newEmptyPage[api.Revision](view)
-		for _, revision := range slices.Backward(view.History()) {
+		for _, revision := range slices.Backward(view.Revisions()) {
 			if before != 0 && revision.Number >= before {
 				continue
 			}
@@ -46,7 +46,7 @@ func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error
 		return err
 	}
 
-	result.Problems = append([]model.Problem{}, result.Problems...) // encode nil as [], not null
+	result.Problems = append([]model.Diagnostic{}, result.Problems...) // encode nil as [], not null
 	return c.respond(http.StatusOK, api.Reloaded{
 		FilesRead: result,
 		Revision:  view.Revision().Number,

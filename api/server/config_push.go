@@ -109,7 +109,7 @@ func (c *apiCall) push(body *api.PushBody, push api.ConfigPush) (any, error) {
 	push.ShowCommands = body.ShowCommands
 
 	result, err := c.node.PushConfig(c.ctx(), c.actor, push)
-	result.Problems = append([]model.Problem{}, result.Problems...) // encode nil as [], not null
+	result.Problems = append([]model.Diagnostic{}, result.Problems...) // encode nil as [], not null
 	return result, err
 }
 

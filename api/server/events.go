@@ -72,7 +72,7 @@ func (c *apiCall) getEvents() error {
 
 	if s.wantsLeaderEvents() {
 		s.pollInterval = leaderPollInterval
-		s.leader = c.node.Contact().Leader
+		s.leader = c.node.LastLeaderContact().Leader
 	}
 	if follow {
 		// Send an ID now, so that a client that is disconnected before the first event can resume.
@@ -120,14 +120,14 @@ func (s *changeFeedStream) queueGapEvent(sinceID string) {
 // run sends the available events. If follow is set, it then keeps sending new events as they arrive.
 func (s *changeFeedStream) run(follow bool) {
 	for {
-		changed := s.feed.Moved() // get the channel before reading, so that no new event is missed
+		changed := s.feed.Changed() // get the channel before reading, so that no new event is missed
 		more := false
 		err := s.c.computeInTurn(func() (err error) {
 			more, err = s.queueEventBatch()
 			return err
 		})
 		if err != nil {
-			s.c.log.Error("read change feed", "request", s.c.actor.Request, "err", err)
+			s.c.log.Error("read change feed", "request", s.c.actor.RequestID, "err", err)
 			return
 		}
 		if !s.flush() {
@@ -192,7 +192,7 @@ func (s *changeFeedStream) wantsLeaderEvents() bool {
 
 // queueLeaderChange queues an event if this node has lost its leader or has a new one.
 func (s *changeFeedStream) queueLeaderChange() {
-	current := s.c.node.Contact().Leader
+	current := s.c.node.LastLeaderContact().Leader
 	if !s.wantsLeaderEvents() || current == s.leader {
 		return
 	}
@@ -225,32 +225,32 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 
 func toAPIEvent(epoch uint64, e *model.Event) api.Event {
 	out := api.Event{
-		ID:      eventID(epoch, e.Seq),
-		Type:    e.Type.String(),
-		Time:    api.Time(e.Millis),
-		Job:     e.Job,
-		Group:   e.Group,
-		Run:     e.Run,
-		Machine: e.Machine,
-		State:   e.State,
-		Actor:   e.Actor,
-		Again:   e.Again,
-		Text:    e.Text,
-		Request: e.Request,
+		ID:           eventID(epoch, e.Seq),
+		Type:         e.Type.String(),
+		Time:         api.Time(e.Millis),
+		Job:          e.Job,
+		Group:        e.Group,
+		Run:          e.Run,
+		Machine:      e.Machine,
+		State:        e.State,
+		Actor:        e.Actor,
+		IsCorrection: e.IsLateResult,
+		Text:         e.Text,
+		Request:      e.RequestID,
 	}
 	if r := e.Report; r != nil && e.Type == model.EventAlertRaised {
-		out.Update = r.Update || r.Unsteady || r.Reminder
+		out.IsAlertUpdate = r.HasOnlyEnded || r.Unsteady || r.Reminder
 	}
 	if e.Type == model.EventMachineResult {
 		out.Code = &e.Code
 	}
 	if e.Type == model.EventRunFinished {
-		out.OK = &e.OK
+		out.OK = &e.OKCount
 		out.Counted = &e.Counted
 		out.Retry = api.Time(e.RetryMillis)
 	}
 	if e.Type == model.EventStartPlanned || e.Type == model.EventStartDropped {
-		out.Planned = api.Time(e.Since) // for these events, Since is the planned time
+		out.Planned = api.Time(e.SinceMillis) // for these events, SinceMillis is the planned time
 	}
 	return out
 }

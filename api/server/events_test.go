@@ -79,8 +79,8 @@ func TestEventsAboutOutputAndPlannedStarts(t *testing.T) {
 	n := apitest.New()
 	n.AddEvents(
 		model.Event{Type: model.EventOutput, Job: "a"},
-		model.Event{Type: model.EventStartPlanned, Job: "a", Since: 1804298400_000},
-		model.Event{Type: model.EventStartDropped, Job: "a", Since: 1804298400_000},
+		model.Event{Type: model.EventStartPlanned, Job: "a", SinceMillis: 1804298400_000},
+		model.Event{Type: model.EventStartDropped, Job: "a", SinceMillis: 1804298400_000},
 	)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for topic, want := range map[string]string{"alerts": "1-1", "runs": "1-2 1-3", "cluster": ""} {
@@ -97,7 +97,7 @@ func TestEventsAboutOutputAndPlannedStarts(t *testing.T) {
 
 func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
-	n.AddEvents(model.Event{Type: model.EventWindowSet, Actor: "mira", Request: "r-1"},
+	n.AddEvents(model.Event{Type: model.EventWindowSet, Actor: "mira", RequestID: "r-1"},
 		model.Event{Type: model.EventSkipped})
 	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
 		"/api/v1/events?follow=false&since=0", "").Body)

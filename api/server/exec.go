@@ -33,7 +33,7 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 	}
 
 	job := newExecJob(&body, view)
-	req := model.StartRequest{Job: job.Name, Key: key, Note: body.Note}
+	req := model.StartRequest{Job: job.Name, IdempotencyKey: key, Note: body.Note}
 	run, err := c.node.Exec(c.ctx(), c.actor, job, req)
 	if err != nil {
 		return err
@@ -96,6 +96,6 @@ func newExecJob(body *api.ExecBody, view summary.View) model.Job {
 		WaitForChildren: true,
 		AllowOverlap:    true,
 		UseWrapper:      true,
-		Start:           model.StartClaim, // each wrapper asks the cluster for permission to start
+		StartMode:       model.StartClaim, // each wrapper asks the cluster for permission to start
 	}
 }

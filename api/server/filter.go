@@ -57,7 +57,7 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		Person:      c.params["person"],
 		Machines:    summary.SplitNames(c.params["machine"]),
 		Causes:      summary.SplitNames(c.params["cause"]),
-		Outcome:     stateFilterParam(c, "outcome", model.ParseTargetState, api.MachineWords()),
+		TargetState: stateFilterParam(c, "outcome", model.ParseTargetState, api.TargetStateNames()),
 	}
 
 	// The state "unsuccessful" stands for several kinds of failure, and must be used alone.
@@ -70,10 +70,10 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		query.Unsuccessful = true
 	default:
 		query.State = stateFilterParam(c, "state", model.ParseRunState,
-			append(api.RunWords(), api.StateUnsuccessful))
+			append(api.RunStateNames(), api.StateUnsuccessful))
 	}
 	query.ActiveSinceMillis = c.timeParam("active_since", noTime).UnixMilli()
-	query.LastAttempts = c.boolParam("last_attempts")
+	query.OmitRetried = c.boolParam("last_attempts")
 
 	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
 	if job, present := c.params["job"]; present && job == "" {
@@ -81,8 +81,8 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	}
 
 	for _, cause := range query.Causes {
-		if !slices.Contains(api.CauseWords(), cause) {
-			c.recordParamError(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
+		if !slices.Contains(api.CauseNames(), cause) {
+			c.recordParamError(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseNames(), ", ")))
 		}
 	}
 	return query
@@ -133,7 +133,7 @@ func (c *apiCall) notesOnMissingResults(
 	if from != 0 || shorterJobs > 0 {
 		notes = cmp.Or(notes, &api.FilterNotes{})
 		notes.HistoryFrom = from
-		notes.ShorterJobs = shorterJobs
+		notes.ShorterHistoryJobs = shorterJobs
 		notes.NothingDeleted = summary.IsHistoryWhole(view, query)
 	}
 	return notes

@@ -100,11 +100,11 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
 	c := &apiCall{
 		srv: s, node: s.viewers.node, now: s.cfg.Now, log: s.cfg.Log,
-		w: w, r: r, origin: origin, actor: model.Actor{Request: requestID(r)},
+		w: w, r: r, origin: origin, actor: model.Actor{RequestID: requestID(r)},
 	}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
 	h := w.Header()
-	h.Set("X-Request-Id", c.actor.Request)
+	h.Set("X-Request-Id", c.actor.RequestID)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
 	return c

@@ -28,11 +28,11 @@ func (c *apiCall) readyz() error {
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
 
 	node := c.node.Status(c.ctx())
-	problems := slices.Concat(node.Faults, node.Unready)
+	problems := slices.Concat(node.Faults, node.UnreadyReasons)
 
 	// The "leaderless" parameter lets the node stay ready for that many seconds after its last contact with a leader.
-	contact := c.node.Contact()
-	recentContact := contact.Known && contact.Age < time.Duration(leaderlessSeconds)*time.Second
+	contact := c.node.LastLeaderContact()
+	recentContact := contact.HadContact && contact.Age < time.Duration(leaderlessSeconds)*time.Second
 	if node.Leader == "" && !recentContact {
 		problems = append(problems, "no leader is known")
 	}

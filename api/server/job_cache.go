@@ -59,11 +59,11 @@ func newJobCacheKey(job *model.JobStatus, context *summary.JobContext, now time.
 		job:         job.Job,
 		digest:      job.Digest,
 		revision:    job.Revision,
-		active:      job.Active,
+		active:      job.ActiveRuns,
 		skipped:     job.Skipped,
 		skippedRuns: job.SkippedRuns,
 		lastRun:     weak.Make(job.LastRun),
-		lastEnd:     weak.Make(job.LastEnd),
+		lastEnd:     weak.Make(job.StatusRun),
 		lastChange:  job.LastChange,
 		known:       job.Known,
 		paused:      job.Paused,
@@ -76,8 +76,9 @@ func newJobCacheKey(job *model.JobStatus, context *summary.JobContext, now time.
 	if context.Maintenance != nil {
 		key.maintenance = *context.Maintenance
 	}
-	if len(job.FailsOn)+len(job.AfterMissing)+len(context.HoldsBack)+len(context.Problems) > 0 {
-		key.lists = fmt.Sprintf("%q %q %q %#v", job.FailsOn, job.AfterMissing, context.HoldsBack, context.Problems)
+	if len(job.FailsOn)+len(job.PendingPredecessors)+len(context.HoldsBack)+len(context.Problems) > 0 {
+		key.lists = fmt.Sprintf("%q %q %q %#v", job.FailsOn, job.PendingPredecessors, context.HoldsBack,
+			context.Problems)
 	}
 	return key
 }

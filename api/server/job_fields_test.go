@@ -14,7 +14,8 @@ import (
 // Without this test, a new field of a job would be stale in lists until the job is next due.
 func TestJobCacheKeyCoversEveryField(t *testing.T) {
 	notInJSON := []string{
-		"Mark", "Failures", "LastSuccessMillis", "LastDurationMillis", "LastFail", "Unsteady", "Trimmed",
+		"DecidedThrough", "FailureStreak", "LastSuccessMillis", "LastDurationMillis", "LastUnsuccessfulRun", "Unsteady",
+		"HistoryTrimmed",
 	}
 	inContext := []string{"Problems"}
 	now := time.Now()
@@ -40,7 +41,7 @@ func TestJobCacheKeyCoversEveryField(t *testing.T) {
 func TestAPIShowsEveryJobField(t *testing.T) {
 	notShown := []string{
 		"Lockfile", "WaitForChildren", "OneOff", "WrapperPath", "WrapperLogLevel", "WrapperLogDir", "ServerHost",
-		"Written", "Source", // only for a single job
+		"AsWritten", "Source", // only for a single job
 	}
 	now := time.Now()
 	convert := func(job *model.Job) api.Job { return summary.JobOf(&model.JobStatus{Job: job}, now, 0) }

@@ -88,7 +88,7 @@ func (c *apiCall) resolveParent(view summary.View, req *model.StartRequest, jobH
 // with the JSON field, because users know a parameter only by its name.
 func jobParameterError(message, hint string) error {
 	e := model.Errorf(model.CodeInvalid, "%s", message).WithHint("%s", hint)
-	e.Problems = []model.Problem{{Path: "/parameters", Message: message, Hint: hint}}
+	e.Problems = []model.Diagnostic{{Path: "/parameters", Message: message, Hint: hint}}
 	return e
 }
 

@@ -16,7 +16,8 @@ func (c *apiCall) listJobs() error {
 		page := preencodedListPage{index: view.Index()}
 		var jobs []*model.JobStatus
 		view.Jobs(after, func(job model.JobStatus) bool {
-			matches := api.HasText(job.Job.Name, name) && api.JobHasText(job.Job.Name, job.Job.Description, text)
+			matches := api.NameMatchesSearch(job.Job.Name, name) &&
+				api.JobMatchesSearch(job.Job.Name, job.Job.Description, text)
 			inGroup := !hasGroup || job.Job.Group == group
 			if !matches || !inGroup {
 				return true
@@ -97,6 +98,6 @@ func (c *apiCall) resumeJob() error {
 		return err
 	}
 	return c.respondOrError(c.endWindows(model.WindowFilter{
-		Scope: model.ScopeJob, Name: c.r.PathValue("job"), Pause: true, Force: c.boolParam("force"),
+		Scope: model.ScopeJob, Name: c.r.PathValue("job"), Pause: true, AnyOwner: c.boolParam("force"),
 	}))
 }

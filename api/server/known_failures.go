@@ -54,7 +54,7 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 	// Scripts mark a job after any run that wasn't ok. If that run opened no problem, as after a kill, there is nothing
 	// to mark. The command is proposed all the same, because applying it checks the caller's groups.
 	err = c.proposeKnownFailureMark(job, body, unmark)
-	lastRunNotOK := status.LastEnd != nil && status.LastEnd.State != model.RunOK
+	lastRunNotOK := status.StatusRun != nil && status.StatusRun.State != model.RunOK
 	if model.CodeOf(err) == model.CodeConflict && lastRunNotOK {
 		return nil
 	}

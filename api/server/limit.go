@@ -106,7 +106,7 @@ func (r *rejectedRequestLogger) record(ctx context.Context, c *apiCall, err erro
 		return
 	}
 	r.log.WarnContext(ctx, "request refused",
-		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
+		"request", c.actor.RequestID, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
 		"actor", c.actor.Name, "from", c.actor.Origin,
 		"forwarded_for", plain.SingleLine(c.r.Header.Get("X-Forwarded-For"), maxShownText),
 		"err", err, "not_logged", dropped)

@@ -10,7 +10,7 @@ import (
 // within the run.
 func (c *apiCall) listRunMachines() error {
 	limit, from := c.parseNumericPagination(cursorMachines, uint32Key)
-	matchesState := stateFilterParam(c, "state", model.ParseTargetState, api.MachineWords())
+	matchesState := stateFilterParam(c, "state", model.ParseTargetState, api.TargetStateNames())
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)
 		if err != nil {

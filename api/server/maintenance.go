@@ -79,7 +79,7 @@ func maintenanceMatchesFilter(w *model.Window, scope model.Scope, name string) b
 // same window is set again.
 func maintenanceSortKey(w *model.Window) string {
 	// w.File is true for a window from the configuration files.
-	return fmt.Sprintf("%016d %t %s %s %t %s", w.FromMillis, w.File, w.Scope, w.Name, w.Pause, w.Owner)
+	return fmt.Sprintf("%016d %t %s %s %t %s", w.FromMillis, w.FromFiles, w.Scope, w.Name, w.Pause, w.Owner)
 }
 
 // windowActor returns the caller as the owner of windows. An admin on the socket is named after the token that they
@@ -91,7 +91,7 @@ func (c *apiCall) windowActor() model.Actor {
 	}
 	user := c.r.Header.Get(api.SudoUserHeader)
 	if user != "" && strings.HasPrefix(actor.Owner(), "login ") && checkTextField("user", user, maxNameLen) == nil {
-		actor.KeyPrefix = "login " + user + " "
+		actor.IdempotencyPrefix = "login " + user + " "
 	}
 	_, actor.Name, _ = strings.Cut(actor.Owner(), " ")
 	return actor
@@ -102,7 +102,7 @@ func maintenanceAppliesToName(w *model.Window, name string) bool {
 	if w.Name == name {
 		return true
 	}
-	if w.Pattern && model.MatchPattern(w.Name, name) {
+	if w.IsPattern && model.MatchPattern(w.Name, name) {
 		return true
 	}
 	return model.IsPattern(name) && model.MatchPattern(name, w.Name)

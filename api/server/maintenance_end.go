@@ -25,7 +25,7 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	if err := c.decodeBody(nil); err != nil { // nil rejects a body that has any fields
 		return err
 	}
-	return c.respondOrError(c.endWindows(model.WindowFilter{Scope: scope, Name: name, Force: c.boolParam("force")}))
+	return c.respondOrError(c.endWindows(model.WindowFilter{Scope: scope, Name: name, AnyOwner: c.boolParam("force")}))
 }
 
 // endWindows ends the maintenance windows or pauses that the request selects, and reports those that remain. For
@@ -75,11 +75,11 @@ func (c *apiCall) endWindows(request model.WindowFilter) (api.Lifted, error) {
 		} else {
 			result.Related = append(result.Related, window)
 		}
-		if isSameKind && !w.File && !w.IsOwnedBy(actor.Owner()) {
+		if isSameKind && !w.FromFiles && !w.IsOwnedBy(actor.Owner()) {
 			ofOthers = append(ofOthers, w)
 		}
 	}
-	if result.Lifted == 0 && len(ofOthers) > 0 && !request.Force && !selectsOne {
+	if result.Lifted == 0 && len(ofOthers) > 0 && !request.AnyOwner && !selectsOne {
 		return result, c.notOwnerError(request, ofOthers)
 	}
 	return result, nil
@@ -95,7 +95,7 @@ func windowCovers(view summary.View, w *model.Window, scope model.Scope, name st
 }
 
 // expandMaintenancePatterns returns the names, followed by those of the selected windows that a pattern among them
-// matches. Without Force, a pattern means only itself if the caller has a window with exactly that pattern.
+// matches. Without AnyOwner, a pattern means only itself if the caller has a window with exactly that pattern.
 func (c *apiCall) expandMaintenancePatterns(
 	view summary.View, filter model.WindowFilter, names []string, caller string,
 ) []string {
@@ -108,7 +108,7 @@ func (c *apiCall) expandMaintenancePatterns(
 	}
 	all := slices.Clone(names)
 	for _, name := range names {
-		if model.IsPattern(name) && (filter.Force || !slices.Contains(selected, name)) {
+		if model.IsPattern(name) && (filter.AnyOwner || !slices.Contains(selected, name)) {
 			for _, other := range selected {
 				if model.MatchPattern(name, other) && !slices.Contains(all, other) {
 					all = append(all, other)
@@ -139,7 +139,7 @@ func (c *apiCall) notOwnerError(request model.WindowFilter, windows []model.Wind
 	}
 
 	name := request.Name
-	if windows[0].Pattern && !model.IsPattern(name) {
+	if windows[0].IsPattern && !model.IsPattern(name) {
 		name = windows[0].Name // only its own name ends a window with a pattern
 	}
 	kind, command := "maintenance", fmt.Sprintf("spctl maintenance off --%s", request.Scope)

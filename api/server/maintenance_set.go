@@ -56,7 +56,7 @@ func findShortenedWindows(viewBefore summary.View, added []model.Window, now tim
 	}
 	for _, old := range viewBefore.Windows() {
 		w := addedByName[old.Name]
-		if w == nil || w.Scope != old.Scope || w.Pause != old.Pause || old.File || !old.IsOpen(now.UnixMilli()) {
+		if w == nil || w.Scope != old.Scope || w.Pause != old.Pause || old.FromFiles || !old.IsOpen(now.UnixMilli()) {
 			continue
 		}
 		sameTime := w.FromMillis == old.FromMillis || (!w.Planned && old.ActiveAt(now.UnixMilli()))
@@ -113,7 +113,7 @@ func (c *apiCall) setMaintenanceWindows(
 	}
 
 	// SetWindow handles only one plain window that starts now.
-	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
+	if len(windows) == 1 && !windows[0].IsPattern && !windows[0].Planned {
 		w, err := c.node.SetWindow(c.ctx(), actor, windows[0])
 		return []model.Window{w}, err
 	}
@@ -184,7 +184,7 @@ func maintenanceWindowPerName(
 	for i, name := range names {
 		w := template
 		w.Name = name
-		w.Pattern = isMaintenancePattern(view, w.Scope, name)
+		w.IsPattern = isMaintenancePattern(view, w.Scope, name)
 		windows[i] = w
 	}
 	return windows, nil
@@ -205,7 +205,7 @@ func isMaintenancePattern(view summary.View, scope model.Scope, name string) boo
 func checkMaintenanceNamesExist(view summary.View, windows []model.Window) error {
 	for i := range windows {
 		w := &windows[i]
-		if w.Pattern {
+		if w.IsPattern {
 			continue
 		}
 		switch {

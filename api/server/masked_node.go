@@ -31,7 +31,7 @@ type roleBackend struct {
 func (s *Server) createBackends(summaries *summary.Service) {
 	block, _ := aes.NewCipher(s.cfg.DigestKey[:]) // the size is valid
 	s.digests = digestCipher{block}
-	viewer := &maskedNode{Node: s.cfg.Node, digests: s.digests, maskURL: api.Masked}
+	viewer := &maskedNode{Node: s.cfg.Node, digests: s.digests, maskURL: api.MaskURL}
 	operator := &maskedNode{Node: s.cfg.Node, digests: s.digests}
 	s.viewers = &roleBackend{node: viewer, summaries: summaries.WithNode(viewer)}
 	s.operators = &roleBackend{node: operator, summaries: summaries.WithNode(operator)}
@@ -48,8 +48,8 @@ func (s *Server) backendFor(role model.Role) *roleBackend {
 	return s.viewers
 }
 
-// ViewersNode returns the node as a viewer may read it.
-func (s *Server) ViewersNode() Node { return s.viewers.node }
+// NodeForViewers returns the node as a viewer may read it.
+func (s *Server) NodeForViewers() Node { return s.viewers.node }
 
 // digestCipher encrypts digests. Equal ones stay equal, so clients can still compare them.
 type digestCipher struct{ block cipher.Block }
@@ -146,7 +146,7 @@ func (n *maskedNode) Output(ctx context.Context, ref model.TargetRef) (summary.O
 	return n.Node.Output(ctx, ref)
 }
 
-func (n *maskedNode) Scan(ctx context.Context, request *grep.ScanRequest) (unreadable int, err error) {
+func (n *maskedNode) ScanOutput(ctx context.Context, request *grep.ScanRequest) (unreadable int, err error) {
 	view, err := n.Node.Read(ctx, staleRead)
 	if err != nil {
 		return 0, err
@@ -164,7 +164,7 @@ func (n *maskedNode) Scan(ctx context.Context, request *grep.ScanRequest) (unrea
 			request.OnMatch(line)
 		}
 	}
-	return n.Node.Scan(ctx, &masked)
+	return n.Node.ScanOutput(ctx, &masked)
 }
 
 func (n *maskedNode) Status(ctx context.Context) summary.NodeStatus {
@@ -176,8 +176,8 @@ func (n *maskedNode) Status(ctx context.Context) summary.NodeStatus {
 	return status
 }
 
-func (n *maskedNode) Source(job string, definition model.Digest) string {
-	return n.Node.Source(job, n.digests.decrypt(definition))
+func (n *maskedNode) JobSource(job string, definition model.Digest) string {
+	return n.Node.JobSource(job, n.digests.decrypt(definition))
 }
 
 func (n *maskedNode) Start(

@@ -20,8 +20,8 @@ func (v maskedView) Revision() *model.Revision {
 	return &masked
 }
 
-func (v maskedView) History() []model.PastRevision {
-	history := slices.Clone(v.View.History())
+func (v maskedView) Revisions() []model.RevisionSummary {
+	history := slices.Clone(v.View.Revisions())
 	for i := range history {
 		history[i].FilesDigest = v.node.digests.encryptText(history[i].FilesDigest)
 	}
@@ -32,7 +32,7 @@ func (v maskedView) maskStatus(j model.JobStatus) model.JobStatus {
 	j.Job = v.node.maskJob(j.Job)
 	j.Digest = v.node.digests.encrypt(j.Digest)
 	j.LastRun = v.node.lastRuns.get(j.LastRun, v.node.maskRun)
-	j.LastEnd = v.node.lastRuns.get(j.LastEnd, v.node.maskRun)
+	j.StatusRun = v.node.lastRuns.get(j.StatusRun, v.node.maskRun)
 	return j
 }
 
@@ -60,7 +60,9 @@ func (v maskedView) RunByID(id string) (*model.Run, bool) {
 	return v.node.maskRun(r), ok
 }
 
-func (v maskedView) Held(run uint64) *model.Run { return v.node.maskRun(v.View.Held(run)) }
+func (v maskedView) BlockingRun(run uint64) *model.Run {
+	return v.node.maskRun(v.View.BlockingRun(run))
+}
 
 func (v maskedView) maskEach(yield func(*model.Run) bool) func(*model.Run) bool {
 	return func(r *model.Run) bool { return yield(v.node.maskRun(r)) }
@@ -74,7 +76,9 @@ func (v maskedView) RunsOfJob(job string, before uint64, yield func(*model.Run) 
 	v.View.RunsOfJob(job, before, v.maskEach(yield))
 }
 
-func (v maskedView) Unfinished(yield func(*model.Run) bool) { v.View.Unfinished(v.maskEach(yield)) }
+func (v maskedView) UnfinishedRuns(yield func(*model.Run) bool) {
+	v.View.UnfinishedRuns(v.maskEach(yield))
+}
 
 func (v maskedView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
 	v.View.FindRuns(f, func(r *model.Run, t *model.Target) bool { return yield(v.node.maskRun(r), t) })

@@ -277,11 +277,11 @@ func (c *apiCall) startSession(settings *model.OIDC, claims map[string]any, redi
 	allGroups := slices.Collect(maps.Keys(settings.Roles))
 	highestRole := model.FormatRoleSpec(roleForGroups(settings.Roles, allGroups))
 	roleMayBeTooLow := omittedErr != nil && token.RoleSpec() != highestRole
-	if roleMayBeTooLow && c.srv.cfg.ProblemPage != nil {
-		problem := api.NewProblem(omittedErr)
+	if roleMayBeTooLow && c.srv.cfg.ErrorPage != nil {
+		problem := api.NewErrorBody(omittedErr)
 		problem.Status = http.StatusOK
 		problem.Title = "You are signed in, but only with the role " + token.RoleSpec()
-		c.srv.cfg.ProblemPage(c.w, c.r, problem)
+		c.srv.cfg.ErrorPage(c.w, c.r, problem)
 		return nil
 	}
 

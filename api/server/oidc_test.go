@@ -150,7 +150,7 @@ func TestSignInWithProvider(t *testing.T) {
 		t.Fatalf("redirected to %s, want the requested page: %s", resp.Request.URL, text)
 	}
 	identity, _ := whoami(t, browser, site)
-	if identity.Role != "operator" || identity.How != "cookie" ||
+	if identity.Role != "operator" || identity.AuthMethod != "cookie" ||
 		!strings.HasPrefix(identity.Name, "test-user2@zitadel.ch-") {
 		t.Fatalf("identity = %+v, want test-user2 as an operator with a cookie", identity)
 	}

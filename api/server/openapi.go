@@ -148,7 +148,7 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 		"default": jsonObject{
 			"description": "an error",
 			"content": jsonObject{
-				"application/problem+json": jsonObject{"schema": b.schemaFor(reflect.TypeFor[api.Problem]())},
+				"application/problem+json": jsonObject{"schema": b.schemaFor(reflect.TypeFor[api.ErrorBody]())},
 			},
 		},
 	}

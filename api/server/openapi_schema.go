@@ -102,12 +102,12 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 // enumValues lists the allowed values of the fields that are enums. Each key is a schema name and a JSON key, joined by
 // a dot.
 var enumValues = map[string][]string{
-	"Run.state":            api.RunWords(),
-	"Machine.state":        api.MachineWords(),
+	"Run.state":            api.RunStateNames(),
+	"Machine.state":        api.TargetStateNames(),
 	"Window.scope":         {"all", "group", "job", "machine"},
 	"Skip.reason":          skipReasonNames(),
 	"Action.kind":          api.ActionKinds(),
-	"Run.cause":            api.CauseWords(),
+	"Run.cause":            api.CauseNames(),
 	"Token.role":           {"viewer", "operator", "admin"},
 	"OutputPiece.encoding": {"utf-8", "base64"},
 
@@ -118,21 +118,24 @@ var enumValues = map[string][]string{
 
 var invalidSchemaNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
 
+// schemaNames keeps the names that generated clients already use, for the types that have been renamed since.
+var schemaNames = map[reflect.Type]string{
+	reflect.TypeFor[api.Impact]():       "Cover",
+	reflect.TypeFor[api.ErrorBody]():    "Problem",
+	reflect.TypeFor[api.ErrorDetail]():  "ProblemDetail",
+	reflect.TypeFor[model.Diagnostic](): "saltpeter.Problem",
+}
+
 // schemaName returns the name of a struct type's schema in the OpenAPI document.
 func schemaName(t reflect.Type) string {
 	name := t.Name()
-	apiPackage := reflect.TypeFor[api.Run]().PkgPath()
-	if itemType, isPage := strings.CutPrefix(name, "Page["); isPage {
-		// Page[path/to/api.Run] becomes PageOfRun. The closing bracket is removed below.
+	switch itemType, isPage := strings.CutPrefix(name, "Page["); {
+	case schemaNames[t] != "":
+		name = schemaNames[t]
+	case isPage: // Page[path/to/api.Run] becomes PageOfRun. The closing bracket is removed below.
 		name = "PageOf" + itemType[strings.LastIndexByte(itemType, '.')+1:]
-	} else if !strings.HasPrefix(t.PkgPath(), apiPackage) {
+	case !strings.HasPrefix(t.PkgPath(), reflect.TypeFor[api.Run]().PkgPath()):
 		name = strings.Replace(t.String(), "model.", "saltpeter.", 1) // qualify types from other packages
-	}
-
-	// Keep the schema names that generated clients already use.
-	switch {
-	case t == reflect.TypeFor[api.Impact]():
-		name = "Cover"
 	case strings.HasSuffix(name, "Body"):
 		name = strings.ToLower(name[:1]) + name[1:] // PauseBody becomes pauseBody
 	}

@@ -31,14 +31,14 @@ type fakeBackends struct {
 func (fakeBackends) Cluster(context.Context) (api.Cluster, error) {
 	n := int64(3)
 	return api.Cluster{
-		Members:   []api.ClusterMember{{Member: api.Member{Name: "sp-1"}, ClockMillis: &n}},
+		Members:   []api.ClusterMember{{Member: api.Member{Name: "sp-1"}, ClockOffsetMillis: &n}},
 		Schedules: &api.Schedules{Jobs: 1},
 	}, nil
 }
 func (fakeBackends) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Check: "x"}}}, nil
 }
-func (fakeBackends) Moved(context.Context, model.Actor) (api.Member, error) {
+func (fakeBackends) ConfirmMove(context.Context, model.Actor) (api.Member, error) {
 	return api.Member{Name: "sp-1"}, nil
 }
 func (fakeBackends) Init(context.Context, model.Actor, bool) (api.ClusterBegun, error) {
@@ -50,7 +50,7 @@ func (fakeBackends) Leave(context.Context, model.Actor, bool) (api.Removed, erro
 func (fakeBackends) Remove(context.Context, model.Actor, string, bool) (api.Removed, error) {
 	return api.Removed{}, nil
 }
-func (fakeBackends) Transfer(context.Context, model.Actor, string) (api.Transferred, error) {
+func (fakeBackends) TransferLeader(context.Context, model.Actor, string) (api.Transferred, error) {
 	return api.Transferred{}, nil
 }
 func (fakeBackends) Masters(context.Context) []api.SaltMaster { return []api.SaltMaster{{Name: "m"}} }

@@ -108,7 +108,7 @@ func readOutputChunk(
 		Next:     offset + int64(n),
 		Size:     size,
 		Final:    final,
-		LeftOut:  target.LeftOut,
+		LeftOut:  target.LeftOutBytes,
 		Dropped:  run.OutputDropped,
 		Gaps:     append([]model.OutputGap{}, out.Gaps()...), // encode nil as [], not null
 		Encoding: "utf-8",
@@ -145,11 +145,11 @@ func (c *apiCall) sendOutputEvents(
 	}
 
 	for {
-		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
-		more, final := out.More(), out.Final()
+		// Call Changed and Final before reading, so that the next iteration sees any output that arrives in between.
+		more, final := out.Changed(), out.Final()
 		chunk, err := readOutputChunk(run, target, out, offset, outputChunkSize)
 		if err != nil {
-			c.log.Error("read output", "request", c.actor.Request, "err", err)
+			c.log.Error("read output", "request", c.actor.RequestID, "err", err)
 			return nil
 		}
 
@@ -208,7 +208,7 @@ func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byt
 			length -= int64(n)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
-			c.log.Error("read output", "request", c.actor.Request, "err", err)
+			c.log.Error("read output", "request", c.actor.RequestID, "err", err)
 			return offset, false
 		}
 		if n == 0 {
@@ -252,8 +252,8 @@ func (c *apiCall) streamOutput(out summary.Output, offset, endOffset int64) bool
 	rc := http.NewResponseController(c.w)
 	buf := make([]byte, outputChunkSize)
 	for {
-		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
-		more, final := out.More(), out.Final()
+		// Call Changed and Final before reading, so that the next iteration sees any output that arrives in between.
+		more, final := out.Changed(), out.Final()
 		var ok bool
 		offset, ok = c.copyOutput(out, offset, endOffset-offset, buf)
 		if !ok {

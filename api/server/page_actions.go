@@ -64,7 +64,7 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 	if err != nil {
 		return api.Run{}, err
 	}
-	failing, err := summary.SelectFailingMachines(view, job)
+	failing, err := summary.FailingMachinesForRerun(view, job)
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -73,7 +73,7 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 			WithHint("start each failed run again from its own page")
 	}
 	return p.Start(ctx,
-		model.StartRequest{Job: job, Key: key, Note: note, Parent: failing.Run, Machines: failing.Machines})
+		model.StartRequest{Job: job, IdempotencyKey: key, Note: note, Parent: failing.Run, Machines: failing.Machines})
 }
 
 // Kill kills a run on the given machines, or on all of its machines if the list is empty. If run is the ID of a start
@@ -197,7 +197,7 @@ func (p *PageRequest) TransferLeader(ctx context.Context, memberName string) (ap
 	if p.c.srv.cfg.Cluster == nil {
 		return api.Transferred{}, model.Errorf(model.CodeUnavailable, "this node is not part of a cluster")
 	}
-	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, memberName)
+	return p.c.srv.cfg.Cluster.TransferLeader(ctx, p.c.actor, memberName)
 }
 
 // DiagnoseMachine checks whether this node can reach a machine, and returns the result of each check.
@@ -215,7 +215,7 @@ func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]ap
 }
 
 // Leader returns the name of the leader that this node knows, or "" if there is none.
-func (p *PageRequest) Leader() string { return p.c.node.Contact().Leader }
+func (p *PageRequest) Leader() string { return p.c.node.LastLeaderContact().Leader }
 
 // NodeStatus returns this node's status without blocking.
 func (p *PageRequest) NodeStatus(ctx context.Context) summary.NodeStatus {

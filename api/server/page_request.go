@@ -22,8 +22,10 @@ type PageRequest struct {
 }
 
 // AuthorizePage checks that the sender of a request for a web page has the given permission, and that its filters are
-// within the limits. Pass any error to api.NewProblem to show it to the user.
-func (s *Server) AuthorizePage(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
+// within the limits. Pass any error to api.NewErrorBody to show it to the user.
+func (s *Server) AuthorizePage(
+	w http.ResponseWriter, r *http.Request, origin Origin, need Permission,
+) (*PageRequest, error) {
 	c := s.newCall(w, r, origin)
 	if err := c.authorize(need); err != nil {
 		return nil, err
@@ -37,7 +39,7 @@ func (s *Server) AuthorizePage(w http.ResponseWriter, r *http.Request, origin Or
 // Caller returns the caller's identity.
 func (p *PageRequest) Caller() api.Who {
 	caller := p.c.caller
-	out := api.Who{Name: caller.name, How: caller.authMethod, Groups: caller.groups}
+	out := api.Who{Name: caller.name, AuthMethod: caller.authMethod, Groups: caller.groups}
 	if caller.role != noRole {
 		out.Role = model.FormatRoleSpec(caller.role, caller.groups)
 	}
@@ -48,10 +50,10 @@ func (p *PageRequest) Caller() api.Who {
 func (p *PageRequest) Role() model.Role { return p.c.caller.role }
 
 // May reports whether the caller has the given permission.
-func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permissions[need].minRole }
+func (p *PageRequest) May(need Permission) bool { return p.c.caller.role >= permissions[need].minRole }
 
-// InTurn calls read within the node's limit on readers.
-func (p *PageRequest) InTurn(ctx context.Context, read func(context.Context) error) error {
+// LimitRead calls read within the node's limit on readers.
+func (p *PageRequest) LimitRead(ctx context.Context, read func(context.Context) error) error {
 	return p.c.inTurn(ctx, read)
 }
 
@@ -71,7 +73,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 
 	p.summarizer = p.c.summarizerFor(view)
 	p.summarizer.Stale = stale
-	p.summarizer.IgnoreLeftOut = true // don't blame machines that a stopped run never reached
+	p.summarizer.IgnoreUnstartedTargets = true // don't blame machines that a stopped run never reached
 	p.summarizer.IgnoreCase = true
 	p.summarizer.RankingTimeout = pageRankingTimeout
 	return p.summarizer, nil
@@ -80,8 +82,8 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 // readStateForPage returns the up-to-date replicated state if a leader responds within pageReadTimeout. Otherwise it
 // returns this node's own copy, and stale is true.
 func (p *PageRequest) readStateForPage(ctx context.Context) (view summary.View, stale bool, err error) {
-	contact := p.c.node.Contact()
-	canAskLeader := contact.Leader != "" && contact.Working // Working: this node is a working member of the cluster
+	contact := p.c.node.LastLeaderContact()
+	canAskLeader := contact.Leader != "" && contact.IsMember // Working: this node is a working member of the cluster
 	if canAskLeader {
 		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 		view, err = p.c.readState(readCtx, strongRead)
@@ -109,7 +111,7 @@ func (p *PageRequest) Stopping() <-chan struct{} { return p.c.shutdownChan() }
 // call.
 func (p *PageRequest) RaftIndex() uint64 {
 	// The optional change tracker already knows the index.
-	if changeTracker := p.c.srv.cfg.Touched; changeTracker != nil {
+	if changeTracker := p.c.srv.cfg.ChangeTracker; changeTracker != nil {
 		last, _ := changeTracker.LastChange()
 		return last
 	}

@@ -83,7 +83,7 @@ func TestRepeatedPlanRequestReturnsCurrentState(t *testing.T) {
 
 func TestPlanRequestChecksParametersAndRoundsTimeUp(t *testing.T) {
 	_, h := newNodeWithPlannedStart(t)
-	requestJSON[api.Problem](t, h, "POST", "jobs/deploy/runs", strings.Replace(planBody, "1.4", "x", 1),
+	requestJSON[api.ErrorBody](t, h, "POST", "jobs/deploy/runs", strings.Replace(planBody, "1.4", "x", 1),
 		http.StatusBadRequest, "Idempotency-Key: other")
 	got := requestJSON[api.StartAccepted](t, h, "POST", "jobs/deploy/runs",
 		strings.Replace(planBody, ":00Z", ":00.2Z", 1), http.StatusAccepted)
@@ -100,7 +100,7 @@ func TestPlannedStartWarnsAboutMaintenanceAtItsTime(t *testing.T) {
 	}{
 		{model.Window{Scope: model.ScopeAll, FromMillis: at}, "everything is in maintenance then"},
 		{model.Window{Scope: model.ScopeGroup, Name: "main", Reason: "SAN"}, "group main is in maintenance"},
-		{model.Window{Scope: model.ScopeJob, Name: "d*", Pattern: true}, "job d* is in maintenance"},
+		{model.Window{Scope: model.ScopeJob, Name: "d*", IsPattern: true}, "job d* is in maintenance"},
 		{model.Window{Scope: model.ScopeMachine, Name: "web2", FromMillis: at}, "maintenance: web2"},
 		{model.Window{Scope: model.ScopeMachine, Name: "web3"}, ""},
 		{model.Window{Scope: model.ScopeAll, UntilMillis: at}, ""},
@@ -139,7 +139,7 @@ func TestPlannedStartOfRemovedJobIsListedAndCancelable(t *testing.T) {
 		}
 	}
 	killPath := "runs/" + plannedID + "/kill"
-	requestJSON[api.Problem](t, h, "POST", killPath, `{"machines":["web1"]}`, http.StatusConflict)
+	requestJSON[api.ErrorBody](t, h, "POST", killPath, `{"machines":["web1"]}`, http.StatusConflict)
 	if got := requestJSON[api.Killed](t, h, "POST", killPath, "", http.StatusAccepted); !got.StartCanceled {
 		t.Errorf("kill = %+v, want the start to be canceled", got)
 	}

@@ -23,14 +23,14 @@ func (c *apiCall) isIdempotent() bool {
 	return c.need == NeedRead || c.need == NeedDiagnose || c.need == needMatch
 }
 
-// respondError sends err to the client as an api.Problem in JSON. For a request to the web UI, it sends an error page
+// respondError sends err to the client as an api.ErrorBody in JSON. For a request to the web UI, it sends an error page
 // instead.
 func (c *apiCall) respondError(err error) {
 	if c.ctx().Err() != nil && errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}
 
-	problem := api.NewProblem(err)
+	problem := api.NewErrorBody(err)
 	var wait time.Duration
 	if httpErr, ok := errors.AsType[*httpError](err); ok {
 		problem.Status = cmp.Or(httpErr.status, problem.Status)
@@ -40,11 +40,11 @@ func (c *apiCall) respondError(err error) {
 	// A write that timed out may still have taken effect. Unless it is safe to repeat, tell the client to check first.
 	if problem.Code == model.CodeTimeout && !c.isIdempotent() {
 		problem.Retryable = false
-		problem.Hint = cmp.Or(problem.Hint, api.LookFirst)
+		problem.Hint = cmp.Or(problem.Hint, api.CheckBeforeRetryHint)
 	}
 
 	problem.Instance = c.r.URL.EscapedPath()
-	problem.RequestID = c.actor.Request
+	problem.RequestID = c.actor.RequestID
 	if problem.Code == model.CodeInternal {
 		c.logInternalError(err)
 	}
@@ -61,8 +61,8 @@ func (c *apiCall) respondError(err error) {
 	// Browsers get a page. A request for the sign-on callback without a query comes from a program that probes the URL,
 	// so it gets JSON.
 	isProbe := c.r.URL.Path == signOnCallbackPath && c.r.URL.RawQuery == ""
-	if c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
-		c.srv.cfg.ProblemPage(c.w, c.r, problem)
+	if c.srv.cfg.ErrorPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
+		c.srv.cfg.ErrorPage(c.w, c.r, problem)
 		return
 	}
 
@@ -82,7 +82,7 @@ func (c *apiCall) respondError(err error) {
 // logInternalError logs an error that is the server's fault.
 func (c *apiCall) logInternalError(err error) {
 	c.log.Error("request failed",
-		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
+		"request", c.actor.RequestID, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }
 
 // authChallenge returns the WWW-Authenticate header. Following RFC 6750, it includes an error only if the request tried

@@ -14,8 +14,8 @@ func (c *apiCall) listResourceUsage() error {
 		for _, r := range view.Resources() {
 			found[r.Name] = api.ResourceUse{
 				Name:       r.Name,
-				Most:       r.Most, // number of slots
-				PerMachine: r.Each,
+				Slots:      r.Slots, // number of slots
+				PerMachine: r.PerMachine,
 				Used:       r.Used,
 				Holders:    toAPIResourceSlots(r.Holders),
 				Waiting:    toAPIResourceSlots(r.Waiting),

@@ -11,7 +11,7 @@ import (
 type route struct {
 	handle      routeFunc
 	params      []string // query parameters in addition to commonParams
-	need        Need
+	need        Permission
 	longRunning bool // true if callTimeout does not apply, because the handler sets its own limits
 
 	// The remaining fields describe the route in the OpenAPI document. A test checks them against the handler.
@@ -40,7 +40,7 @@ func (rt route) withDoc(text string, responseType any, example ...string) route 
 }
 
 // withPermission returns a copy of the route that requires the given permission.
-func (rt route) withPermission(need Need) route {
+func (rt route) withPermission(need Permission) route {
 	rt.need = need
 	return rt
 }
@@ -76,7 +76,7 @@ func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, e
 }
 
 // bodylessWriteRoute returns a route for a write that takes no request body.
-func bodylessWriteRoute(need Need, h routeFunc, params ...string) route {
+func bodylessWriteRoute(need Permission, h routeFunc, params ...string) route {
 	return route{need: need, params: params, handle: func(c *apiCall) error {
 		if err := c.decodeBody(nil); err != nil {
 			return err
@@ -86,7 +86,7 @@ func bodylessWriteRoute(need Need, h routeFunc, params ...string) route {
 }
 
 // jsonWriteRoute returns a route for a write that takes a JSON request body of type B.
-func jsonWriteRoute[B any](need Need, handle func(*apiCall, B) error) route {
+func jsonWriteRoute[B any](need Permission, handle func(*apiCall, B) error) route {
 	var zero B
 	return route{need: need, requestType: zero, handle: func(c *apiCall) error {
 		var body B

@@ -29,7 +29,7 @@ func (s *Server) routes() map[string]route {
 		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*apiCall).postRun).
 			withDoc("Start a run, or plan it for the time in at", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
 		"GET jobs/{job}/failing": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return summary.SelectFailingMachines(sum.View, c.r.PathValue("job"))
+			return summary.FailingMachinesForRerun(sum.View, c.r.PathValue("job"))
 		}).withDoc("List the machines on which a job is failing, for a rerun", api.FailingMachines{}),
 		"GET planned-starts": longPollRoute((*apiCall).listPlannedStarts, withPaginationParams("job", "group")...).
 			withDoc("List the starts that are planned for later, earliest first", api.Page[api.PlannedManualStart]{}),
@@ -198,7 +198,7 @@ func (s *Server) routes() map[string]route {
 	if s.cfg.Backups != nil {
 		maps.Copy(all, backupRoutes())
 	}
-	if s.cfg.Authorities != nil {
+	if s.cfg.CAPEM != nil {
 		all["GET cluster/ca"] = readAccessRoute((*apiCall).getAuthority).
 			withDoc("Get the CA of the certificates that the cluster issues for its API", api.Authority{})
 	}
@@ -230,7 +230,7 @@ func maintenanceRoutes() map[string]route {
 	return all
 }
 
-// clusterRoutes returns the routes that need Config.Cluster.
+// clusterRoutes returns the routes that need Config.ClusterID.
 func (s *Server) clusterRoutes() map[string]route {
 	return map[string]route{
 		"GET cluster": readAccessRoute(func(c *apiCall) error {
@@ -243,14 +243,14 @@ func (s *Server) clusterRoutes() map[string]route {
 			return c.respondOrError(s.cfg.Cluster.Init(c.ctx(), c.actor, body.Force))
 		}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
 		"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Moved(c.ctx(), c.actor))
+			return c.respondOrError(s.cfg.Cluster.ConfirmMove(c.ctx(), c.actor))
 		}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
 			api.Member{}),
 		"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
 			return c.respondOrError(s.cfg.Cluster.Leave(c.ctx(), c.actor, body.Force))
 		}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
 		"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ToBody) error {
-			return c.respondOrError(s.cfg.Cluster.Transfer(c.ctx(), c.actor, body.To))
+			return c.respondOrError(s.cfg.Cluster.TransferLeader(c.ctx(), c.actor, body.To))
 		}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
 		"DELETE cluster/members/{node}": route{
 			handle: (*apiCall).removeMember,

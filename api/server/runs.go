@@ -55,7 +55,7 @@ func (c *apiCall) postRun(body api.StartBody) error {
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
 	}
 	var err error
-	if req.Key, err = parseIdempotencyKey(c.r.Header.Values("Idempotency-Key")); err != nil {
+	if req.IdempotencyKey, err = parseIdempotencyKey(c.r.Header.Values("Idempotency-Key")); err != nil {
 		return err
 	}
 	if req.Machines, err = checkMachineSelection(body.Machines); err != nil {
@@ -191,5 +191,6 @@ func (c *apiCall) idempotencyKeyPrefix(view summary.View) string {
 // isRepeatedStart reports whether an earlier request used req's idempotency key. The state machine then decides the
 // answer. Keys from before fsm.Rules6 have no prefix.
 func (c *apiCall) isRepeatedStart(view summary.View, req *model.StartRequest) bool {
-	return view.HasIdempotencyKey(c.actor.KeyPrefix+req.Key) || view.HasIdempotencyKey(req.Key)
+	return view.HasIdempotencyKey(c.actor.IdempotencyPrefix+req.IdempotencyKey) ||
+		view.HasIdempotencyKey(req.IdempotencyKey)
 }

@@ -25,6 +25,6 @@ func (c *apiCall) explainSchedule() error {
 		return invalidFieldError("day_match", "is not a valid choice", "and, or")
 	}
 
-	texts := cronexpr.ScheduleText{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
+	texts := cronexpr.ScheduleText{Expr: body.Expr, Zone: body.Timezone, DayMatch: body.DayMatch}
 	return c.respondInTurn(func() (any, error) { return cronexpr.Explain(texts, body.After.Time(), body.N), nil })
 }

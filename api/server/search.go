@@ -29,14 +29,14 @@ func searchQueryParamNames(extra ...string) []string {
 func (c *apiCall) parseSearchParams() summary.Search {
 	const minLines = 0
 	search := summary.Search{
-		RunQuery:   c.parseRunQuery(),
-		Text:       c.params["q"],
-		Regexp:     c.boolParam("regexp"),
-		IgnoreCase: c.boolParam("ignore_case"),
-		Lines:      int(c.intParam("lines", defaultSearchLines, minLines, summary.MaxFoundLines)),
-		Budget:     searchBudget,
+		RunQuery:    c.parseRunQuery(),
+		Text:        c.params["q"],
+		Regexp:      c.boolParam("regexp"),
+		IgnoreCase:  c.boolParam("ignore_case"),
+		LinesPerRun: int(c.intParam("lines", defaultSearchLines, minLines, summary.MaxFoundLines)),
+		Budget:      searchBudget,
 	}
-	search.Limit, search.Before = c.parseNumericPagination(cursorRuns, int64Key)
+	search.Limit, search.BeforeRun = c.parseNumericPagination(cursorRuns, int64Key)
 	return search
 }
 
@@ -169,7 +169,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 		end.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		events.queueEvent("end", end.NextCursor, end)
 	} else if c.ctx().Err() == nil {
-		problem := api.NewProblem(err)
+		problem := api.NewErrorBody(err)
 		if problem.Status == http.StatusInternalServerError {
 			c.logInternalError(err)
 		}

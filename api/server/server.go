@@ -24,7 +24,7 @@ type Origin int
 
 // The listeners on which a request can arrive.
 const (
-	// OriginSocket is the unix socket, where root and the members of Config.Group are admins without a token.
+	// OriginSocket is the unix socket, where root and the members of Config.AdminGID are admins without a token.
 	OriginSocket Origin = iota + 1
 	// OriginNetwork means that a request arrived over TCP, even if it came through a loopback address.
 	OriginNetwork
@@ -68,31 +68,31 @@ type Config struct {
 	Metrics http.Handler
 	// Socket is the path of the unix socket. It is used only in error hints.
 	Socket string
-	// Group is the ID of the group whose members are admins on the unix socket, or 0 for none. Root and the user of
+	// AdminGID is the ID of the group whose members are admins on the unix socket, or 0 for none. Root and the user of
 	// this process are always admins there.
-	Group int
+	AdminGID int
 	// Now is the clock for maintenance windows and scheduled times. The default is time.Now.
 	Now func() time.Time
 	// Pages returns the handler for the web UI. That handler must pass requests that are not for the UI to next, which
 	// serves the API. Cross-origin writes are rejected before they reach the UI. If Pages is nil, there is no web UI.
 	Pages func(s *Server, origin Origin, next http.Handler) http.Handler
-	// ProblemPage renders an error as a web page. It is used for requests under /ui/ that the web UI's handler doesn't
+	// ErrorPage renders an error as a web page. It is used for requests under /ui/ that the web UI's handler doesn't
 	// serve, such as single sign-on. If it is nil, their errors are sent as JSON.
-	ProblemPage func(w http.ResponseWriter, r *http.Request, p api.Problem)
+	ErrorPage func(w http.ResponseWriter, r *http.Request, p api.ErrorBody)
 	// TLS names the certificate of the network listeners. If it is nil, they use IssueCertificate, and also accept
 	// plain HTTP from other hosts. See also [Server.SetTLS].
 	TLS *api.TLSFiles
-	// IssueCertificate returns a certificate of the cluster's own CA, and Authorities returns that CA as PEM.
+	// IssueCertificate returns a certificate of the cluster's own CA, and CAPEM returns that CA as PEM.
 	IssueCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	Authorities      func() ([]byte, error)
+	CAPEM            func() ([]byte, error)
 	// DigestKey encrypts the digests that callers other than admins read. All nodes must have the same.
 	DigestKey [32]byte
-	// ShowProblem formats a problem in a configuration file as several lines of text, including the faulty line. The
-	// default is Problem.String.
-	ShowProblem func(model.Problem) string
-	// Touched tracks which runs change, so that summaries are updated incrementally. If it is nil, they are rebuilt
-	// after every change.
-	Touched *index.ChangeTracker
+	// FormatDiagnostic formats a problem in a configuration file as several lines of text, including the faulty line.
+	// The default is Diagnostic.String.
+	FormatDiagnostic func(model.Diagnostic) string
+	// ChangeTracker tracks which runs change, so that summaries are updated incrementally. If it is nil, they are
+	// rebuilt after every change.
+	ChangeTracker *index.ChangeTracker
 	// MaxStreams limits the number of concurrent streaming requests. Admins have a separate limit of the same size. The
 	// default is 512.
 	MaxStreams int
@@ -149,12 +149,12 @@ func New(cfg Config) (*Server, error) {
 		adminStreams:  newStreamLimiter(cfg.MaxStreams, maxStreamsPerAdmin),
 	}
 	s.createBackends(summary.New(summary.Config{
-		Node:     cfg.Node,
-		Launcher: cfg.Machines,
-		Touched:  cfg.Touched,
-		Now:      cfg.Now,
-		Show:     cfg.ShowProblem,
-		Log:      cfg.Log,
+		Node:             cfg.Node,
+		Launcher:         cfg.Machines,
+		ChangeTracker:    cfg.ChangeTracker,
+		Now:              cfg.Now,
+		FormatDiagnostic: cfg.FormatDiagnostic,
+		Log:              cfg.Log,
 	}))
 	s.SetTLS(cfg.TLS)
 	return s, nil
@@ -170,9 +170,9 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 }
 
 // RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires
-// Config.Touched to be set.
+// Config.ChangeTracker to be set.
 func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
-	return s.admins.summaries.RefreshIndex(ctx)
+	return s.admins.summaries.RefreshIndexLoop(ctx)
 }
 
 // Serve serves requests on ln until ctx ends, and then shuts down: streams end at once, and other requests get 5

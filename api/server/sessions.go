@@ -166,6 +166,6 @@ func sessionNotRevokedError(token *model.Token, cause error) error {
 func (c *apiCall) revokePreviousSession(newHash model.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
 		c.log.Warn("the browser's previous session could not be revoked",
-			"request", c.actor.Request, "err", err)
+			"request", c.actor.RequestID, "err", err)
 	}
 }

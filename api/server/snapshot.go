@@ -42,7 +42,7 @@ func (c *apiCall) saveSnapshot() error {
 	err = c.srv.cfg.Backups.Save(c.ctx(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
 	if err != nil && w.started {
 		// It is too late to send an error. The client will notice that the backup lacks its ending.
-		c.log.Warn("backup interrupted", "request", c.actor.Request, "err", err)
+		c.log.Warn("backup interrupted", "request", c.actor.RequestID, "err", err)
 		return nil
 	}
 	return err

@@ -42,7 +42,7 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 		return socketCaller{
 			name:     p.name(ctx),
 			limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10),
-			isAdmin:  p.isAdmin(s.cfg.Group),
+			isAdmin:  p.isAdmin(s.cfg.AdminGID),
 		}
 	}))
 }

@@ -34,7 +34,7 @@ func (s *Server) startingHandler(origin Origin) http.Handler {
 		s.newCall(w, r, origin) // sets the common response headers
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = io.WriteString(w, "not ok: "+api.NewProblem(s.startupErr()).Detail+"\n")
+		_, _ = io.WriteString(w, "not ok: "+api.NewErrorBody(s.startupErr()).Detail+"\n")
 	})
 
 	mux := http.NewServeMux()

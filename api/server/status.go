@@ -22,7 +22,7 @@ func (c *apiCall) getStatus() error {
 	}
 
 	// Forming is set while the node waits to join a cluster, or after its removal. It then has no leader to wait for.
-	stale := consistency == "stale" || c.node.Status(c.ctx()).Forming != ""
+	stale := consistency == "stale" || c.node.Status(c.ctx()).NotMemberReason != ""
 	view, err := c.readState(ctx, stale)
 	if err != nil && c.ctx().Err() == nil {
 		// The read failed, but the client is still waiting. Fall back to this node's own state.
@@ -37,7 +37,7 @@ func (c *apiCall) getStatus() error {
 		status := c.summarizerFor(view).Status(c.ctx())
 		status.Stale = stale
 		status.Certificate = c.srv.Certificate()
-		if c.srv.cfg.Machines != nil && status.Forming == "" {
+		if c.srv.cfg.Machines != nil && status.NotMemberReason == "" {
 			summary.EndTurn(c.ctx())
 			status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.ctx())
 		}

@@ -236,7 +236,7 @@ func TestServeUnixSocket(t *testing.T) {
 		want = strings.TrimSpace(string(name))
 	}
 	actor := n.Actors()[0]
-	if actor.Name != want || actor.Origin != "unix socket" || actor.Request == "" {
+	if actor.Name != want || actor.Origin != "unix socket" || actor.RequestID == "" {
 		t.Errorf("actor = %+v, want %s", actor, want)
 	}
 	stream, err := httpClient.Get("http://node/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true")
@@ -352,7 +352,9 @@ func TestHealthChecks(t *testing.T) {
 			"not ok: no leader is known\n"},
 		{"no leader for a moment", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz?leaderless=10", 200, "ok\n"},
 		{"reasons are not told unasked", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz", 503, "not ok\n"},
-		{"lags", func(s *summary.NodeStatus) { s.Unready = []string{"900 entries behind"} }, "/readyz?verbose=1", 503,
+		{"lags", func(s *summary.NodeStatus) {
+			s.UnreadyReasons = []string{"900 entries behind"}
+		}, "/readyz?verbose=1", 503,
 			"not ok: 900 entries behind\n"},
 		{"follows", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader", 503, "not ok\n"},
 		{"follows, and says so", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" },

@@ -103,7 +103,7 @@ func (c *apiCall) previewMaintenanceImpact() error {
 		windows, err := maintenanceWindowPerName(view, template, name)
 		if err != nil {
 			// No maintenance can have such a name, so report an empty impact with a warning.
-			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil
+			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewErrorBody(err).Detail}}, nil
 		}
 		return c.summarizerFor(view).MaintenanceImpact(c.ctx(), windows), nil
 	})

@@ -36,10 +36,10 @@ func toAPIToken(t *model.Token, now time.Time) api.Token {
 
 func (c *apiCall) whoami() error {
 	return c.respond(http.StatusOK, api.Whoami{
-		Name: c.actor.Name,
-		Role: model.FormatRoleSpec(c.caller.role, c.caller.groups),
-		How:  c.caller.authMethod,
-		From: c.actor.Origin,
+		Name:       c.actor.Name,
+		Role:       model.FormatRoleSpec(c.caller.role, c.caller.groups),
+		AuthMethod: c.caller.authMethod,
+		From:       c.actor.Origin,
 	})
 }
 

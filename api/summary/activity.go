@@ -33,9 +33,9 @@ type ActivityQuery struct {
 	Kinds  []string
 	Group  string // excludes actions on the jobs of other groups
 	// Before selects only actions before this time.
-	Before api.Time
-	Tokens bool // true if the caller may see actions on tokens
-	Limit  int  // page size; required
+	Before        api.Time
+	IncludeTokens bool // true if the caller may see actions on tokens
+	Limit         int  // page size; required
 }
 
 // includesAnyKind reports whether the query selects at least one of the given kinds of action.
@@ -84,7 +84,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		collector.addPlannedStartActions(events)
 		collector.addMachineKillActions(events)
 	}
-	if q.Tokens {
+	if q.IncludeTokens {
 		collector.addTokenActions()
 	}
 	collector.addConfigActions()
@@ -239,7 +239,7 @@ func (c *userActionCollector) addMaintenanceActions(events []model.Event, events
 	// Begin with the windows in the replicated state, whose events may be too old to be in the list.
 	addedFromState := map[windowKey]bool{}
 	for _, w := range c.view.Windows() {
-		if w.File {
+		if w.FromFiles {
 			continue // defined in a configuration file, not set by a user
 		}
 		// A planned window begins later than it was set, so only its event has the time of the action.
@@ -248,7 +248,7 @@ func (c *userActionCollector) addMaintenanceActions(events []model.Event, events
 			c.addWindowSet(&w, w.FromMillis)
 		}
 		// Only the event says who ended a window. If that event may be missing, report the end without a name.
-		endedMillis := w.OffMillis // 0 if no user ended the window, in which case no action is added
+		endedMillis := w.CanceledMillis // 0 if no user ended the window, in which case no action is added
 		if endedMillis < eventsFrom {
 			w.Actor, w.Owner = "", ""
 			c.addWindowEnded(&w, endedMillis)
@@ -409,7 +409,7 @@ func (c *userActionCollector) addTokenActions() {
 }
 
 func (c *userActionCollector) addConfigActions() {
-	for _, r := range c.view.History() {
+	for _, r := range c.view.Revisions() {
 		revision := RevisionOf(&r)
 		action := api.Action{
 			Time:    api.Time(r.Millis),

@@ -58,7 +58,7 @@ func firstAttemptOf(v View, r *model.Run) *model.Run {
 // can be configured to tolerate such machines.
 func countIgnoredUnreachable(r *model.Run) int {
 	// r.Ignored also includes the machines of earlier attempts.
-	return min(r.Ignored, int(r.Counts[model.Unreachable]))
+	return min(r.IgnoredUnreachable, int(r.Counts[model.Unreachable]))
 }
 
 // addRetryChain adds a summary of each attempt to detail, along with the combined result of all attempts. The attempts
@@ -74,16 +74,16 @@ func addRetryChain(detail *api.RunDetail, attempts []*model.Run, usual time.Dura
 	last := attempts[len(attempts)-1]
 	counts := last.CumulativeCounts()
 	notSkipped := counts.Counted() + counts.Unfinished()
-	machines := notSkipped - last.Ignored // Ignored counts the unreachable machines that the job tolerates
+	machines := notSkipped - last.IgnoredUnreachable // Ignored counts the unreachable machines that the job tolerates
 	if machines > 0 {
-		detail.Together = &api.Together{Machines: machines, OK: int(counts[model.OK])}
+		detail.CombinedResult = &api.Together{Machines: machines, OK: int(counts[model.OK])}
 	}
 }
 
 // SuccessfulRetryOf returns the ID of the given run's successful retry, or "" if there is none.
 func (s *Summarizer) SuccessfulRetryOf(runID string) string {
 	r, ok := s.View.RunByID(runID)
-	if !ok || !r.TriedAgain() {
+	if !ok || !r.HasRetry() {
 		return ""
 	}
 	attempts := s.retryChainOf(r)

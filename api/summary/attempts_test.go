@@ -28,7 +28,7 @@ func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(model.Target) bool) {
 	}
 }
 
-func (v fakeView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
+func (v fakeView) TargetStates(run uint64, yield func(uint32, string, model.TargetState) bool) {
 	v.TargetsOf(run, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
@@ -51,17 +51,17 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 			Attempt: &model.Attempt{Number: 2, First: "a"},
 		},
 		"d": {ID: "d", State: model.RunOK},
-		"e": {ID: "e", State: model.RunFailed, Attempt: &model.Attempt{First: "e", Dropped: "why"}},
+		"e": {ID: "e", State: model.RunFailed, Attempt: &model.Attempt{First: "e", DropReason: "why"}},
 	}
 	runs["c"].Counts[model.Started] = 2
-	runs["c"].Attempt.Before[model.OK] = 10
+	runs["c"].Attempt.EarlierCounts[model.OK] = 10
 	listAttempts := func(id string) (ids []string, combined *api.Together) {
 		var detail api.RunDetail
 		addRetryChain(&detail, (&Summarizer{View: fakeView{runs: runs}}).retryChainOf(runs[id]), 0)
 		for _, r := range detail.Attempts {
 			ids = append(ids, r.ID)
 		}
-		return ids, detail.Together
+		return ids, detail.CombinedResult
 	}
 	for _, id := range []string{"a", "b", "c"} {
 		if ids, combined := listAttempts(id); !slices.Equal(ids, []string{"a", "b", "c"}) ||
@@ -95,8 +95,8 @@ func TestFailedOnIncludesKilledMachines(t *testing.T) {
 }
 
 func TestRetryCountsExcludeMachinesIgnoredInEarlierAttempts(t *testing.T) {
-	r := &model.Run{State: model.RunFailed, Ignored: 1, Attempt: &model.Attempt{Number: 1}}
-	r.Attempt.Before[model.Unreachable] = 1
+	r := &model.Run{State: model.RunFailed, IgnoredUnreachable: 1, Attempt: &model.Attempt{Number: 1}}
+	r.Attempt.EarlierCounts[model.Unreachable] = 1
 	r.Counts[model.Failed] = 1
 	if counts := RunOf(r).Counts; counts["counted"] != 1 || counts["ignored"] != 0 {
 		t.Errorf("counts = %v, want 1 counted and none ignored", counts)

@@ -37,7 +37,7 @@ func (s *Summarizer) catchUpStatusOfRun(r *model.Run) *api.CatchUpStatus {
 
 	// List the machines that the job is waiting for, or say why it has stopped waiting.
 	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
-	if machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
+	if machines, deadline := s.View.CatchUpMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
 		out.Awaited = firstN(machines, maxGroupNames) // a response lists only this many names
 		out.AwaitedCount = len(machines)
 		out.Until = api.Time(deadline)
@@ -46,7 +46,7 @@ func (s *Summarizer) catchUpStatusOfRun(r *model.Run) *api.CatchUpStatus {
 	}
 
 	// List the catch-up runs so far. Their parent is r, and their run numbers are higher than r's.
-	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, Lowest: r.Num}
+	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, MinNum: r.Num}
 	s.View.FindRuns(filter, func(later *model.Run, _ *model.Target) bool {
 		if later.Parent != r.ID {
 			return true
@@ -82,11 +82,11 @@ func (s *Summarizer) findAwaitedMachines(job string) (scheduled *model.Run, awai
 	}
 
 	// A job catches up on at most one scheduled run: the newest finished one that had machines. Search for that run,
-	// newest first. It is the only one for which AwaitedMachines returns a deadline.
+	// newest first. It is the only one for which CatchUpMachines returns a deadline.
 	checked := 0
 	filter := model.RunFilter{Job: job, Causes: []string{model.CauseTick, model.CauseMisfire}}
 	s.View.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
-		machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli())
+		machines, deadline := s.View.CatchUpMachines(r, s.Now.UnixMilli())
 		if len(machines) > 0 {
 			scheduled, awaited = r, machines
 		}
@@ -138,7 +138,7 @@ func CaughtUpMachines(v View, r *model.Run) map[string]bool {
 				covered[machine] = true
 			}
 		}
-		v.Outcomes(later.Num, func(_ uint32, machine string, state model.TargetState) bool {
+		v.TargetStates(later.Num, func(_ uint32, machine string, state model.TargetState) bool {
 			covered[machine] = covered[machine] || state == model.OK
 			return true
 		})
@@ -149,7 +149,7 @@ func CaughtUpMachines(v View, r *model.Run) map[string]bool {
 
 	// Keep those that were unreachable in r.
 	caughtUp := map[string]bool{}
-	v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+	v.TargetStates(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 		if state == model.Unreachable && covered[machine] {
 			caughtUp[machine] = true
 		}
@@ -169,7 +169,7 @@ func catchUpRunsAfter(v View, r *model.Run) (runs []*model.Run) {
 		scheduledID = r.Parent
 	}
 	nextRunNum := r.Num + 1
-	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, Lowest: nextRunNum}
+	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, MinNum: nextRunNum}
 	v.FindRuns(filter, func(later *model.Run, _ *model.Target) bool {
 		if later.Parent == scheduledID {
 			runs = append(runs, runAndLaterAttempts(v, later)...)

@@ -80,9 +80,9 @@ func (f *runForecaster) findResourceConflicts(runs []*predictedRun) (conflicts [
 
 	for _, name := range settings.ResourceNames() {
 		resource := settings.Resources[name]
-		slots := resource.Most
+		slots := resource.Slots
 		var found []predictedRunConflict
-		if resource.Each { // each machine has its own slots
+		if resource.PerMachine { // each machine has its own slots
 			const anyOverlapMillis = 1
 			found = f.findMachineConflicts(runsByResource[name], anyOverlapMillis, slots)
 		} else {
@@ -91,7 +91,7 @@ func (f *runForecaster) findResourceConflicts(runs []*predictedRun) (conflicts [
 		for _, conflict := range found {
 			conflict.Kind = api.CollisionResource
 			conflict.Resource = name
-			conflict.Places = slots
+			conflict.Slots = slots
 			conflicts = append(conflicts, conflict)
 		}
 	}

@@ -61,8 +61,8 @@ func (f *runForecaster) findMachineConflicts(
 func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMillis int64) (sets []*concurrentRuns) {
 	setByMachine := map[string]*concurrentRuns{}
 	for _, run := range runs {
-		// The machines are unknown if the job has no finished run (LastEnd), or if it picks them at random.
-		if run.job.LastEnd == nil || run.job.Job.NumberOfTargets > 0 {
+		// The machines are unknown if the job has no finished run (StatusRun), or if it picks them at random.
+		if run.job.StatusRun == nil || run.job.Job.NumberOfTargets > 0 {
 			continue
 		}
 		if f.comparisons >= maxPlanComparisons {
@@ -85,7 +85,7 @@ func (f *runForecaster) addRunToMachineSets(
 	newSetByOld := map[*concurrentRuns]*concurrentRuns{}
 
 	// Visit each machine of the job's last run.
-	f.summarizer.View.Outcomes(run.job.LastEnd.Num, func(_ uint32, machine string, _ model.TargetState) bool {
+	f.summarizer.View.TargetStates(run.job.StatusRun.Num, func(_ uint32, machine string, _ model.TargetState) bool {
 		f.comparisons++
 		if !run.running && f.summarizer.isMachineInWindows(windows, machine) {
 			return true // maintenance will keep the run off this machine

@@ -28,7 +28,7 @@ func (s *Summarizer) summarizeRun(r *model.Run, usual time.Duration) api.RunSumm
 	out.Retry = retryStatusOf(s.View, r)
 
 	if !r.State.Final() {
-		out.WaitsFor = s.View.WaitsFor(r.Num)
+		out.WaitsFor = s.View.WaitReason(r.Num)
 	}
 	if out.WaitsFor != "" {
 		out.BlockingRun = blockingRunID(s.View, r)
@@ -87,7 +87,7 @@ func describeExecScope(v View, r *model.Run) string {
 
 // blockingRunID returns the ID of the earlier run that r is queued behind, or "" if there is none.
 func blockingRunID(v View, r *model.Run) string {
-	if blocker := v.Held(r.Num); blocker != nil {
+	if blocker := v.BlockingRun(r.Num); blocker != nil {
 		return blocker.ID
 	}
 	return ""

@@ -8,7 +8,7 @@ import (
 )
 
 // RevisionOf converts a configuration revision to its API form.
-func RevisionOf(r *model.PastRevision) api.Revision {
+func RevisionOf(r *model.RevisionSummary) api.Revision {
 	var changes []api.JobChange
 	for i := range r.Changes {
 		changes = append(changes, *jobChangeToAPI(&r.Changes[i]))
@@ -42,26 +42,26 @@ func jobChangeToAPI(c *model.JobChange) *api.JobChange {
 // MachineOf converts one machine's state in a run to its API form.
 func MachineOf(t *model.Target) api.Machine {
 	m := api.Machine{
-		Machine:        t.Machine,
-		State:          t.State.String(),
-		Signal:         t.Signal,
-		Presumed:       t.Presumed,
-		Replaced:       t.Replaced,
-		Back:           t.Back,
-		TwoHosts:       t.TwoHosts,
-		Killing:        t.Killing,
-		Rebooting:      rebootingOf(t.Reboot),
-		Rebooted:       t.EndReason == model.ReasonRebooted,
-		Launched:       api.Time(t.LaunchedMillis),
-		Granted:        api.Time(t.GrantedMillis),
-		Started:        api.Time(t.StartedMillis),
-		Ended:          api.Time(t.EndedMillis),
-		Stored:         t.Stored,
-		LeftOut:        t.LeftOut,
-		Text:           t.Text,
-		Host:           t.Host,
-		BootID:         t.BootID,
-		WrapperVersion: t.WrapperVersion,
+		Machine:           t.Machine,
+		State:             t.State.String(),
+		Signal:            t.Signal,
+		Assumed:           t.Assumed,
+		Replaced:          t.AssumptionReplaced,
+		Reconnected:       t.Reconnected,
+		DuplicateMinionID: t.HasDuplicateHost,
+		Killing:           t.Killing,
+		Rebooting:         rebootingOf(t.Reboot),
+		Rebooted:          t.EndReason == model.ReasonRebooted,
+		Launched:          api.Time(t.LaunchedMillis),
+		Granted:           api.Time(t.GrantedMillis),
+		Started:           api.Time(t.StartedMillis),
+		Ended:             api.Time(t.EndedMillis),
+		OutputBytes:       t.StoredBytes,
+		OutputLeftOut:     t.LeftOutBytes,
+		Text:              t.Text,
+		Host:              t.Host,
+		BootID:            t.BootID,
+		WrapperVersion:    t.WrapperVersion,
 	}
 	if t.State.Final() {
 		m.Code = new(t.Code)
@@ -74,17 +74,17 @@ func MachineOf(t *model.Target) api.Machine {
 
 // WindowOf converts a maintenance window or pause to its API form, with its status as of now.
 func WindowOf(w *model.Window, now time.Time) api.Window {
-	wasCanceled := w.OffMillis != 0
+	wasCanceled := w.CanceledMillis != 0
 	isUpcoming := w.Planned && !wasCanceled && w.FromMillis > now.UnixMilli()
 	return api.Window{
 		Scope:   w.Scope.String(),
 		Name:    w.Name,
 		Pause:   w.Pause,
-		File:    w.File,
+		File:    w.FromFiles,
 		Active:  w.ActiveAt(now.UnixMilli()),
 		From:    api.Time(w.FromMillis),
 		Until:   api.Time(w.UntilMillis),
-		Lifted:  api.Time(w.OffMillis),
+		Lifted:  api.Time(w.CanceledMillis),
 		Actor:   w.Actor,
 		Owner:   w.Owner,
 		Reason:  w.Reason,
@@ -97,9 +97,11 @@ func attemptToAPI(r *model.Run) *api.Attempt {
 	if a == nil {
 		return nil
 	}
-	out := &api.Attempt{Number: a.Number, First: a.First, At: api.Time(a.RetryMillis), Next: a.Next, Dropped: a.Dropped}
+	out := &api.Attempt{
+		Number: a.Number, First: a.First, At: api.Time(a.RetryMillis), Next: a.Next, Dropped: a.DropReason,
+	}
 	if a.Number > 0 {
-		out.Counts = countsToAPI(r.CumulativeCounts(), r.Ignored)
+		out.Counts = countsToAPI(r.CumulativeCounts(), r.IgnoredUnreachable)
 	}
 	return out
 }
@@ -129,39 +131,39 @@ func classOf(r *model.Run) string {
 // RunOf converts a run to its API form.
 func RunOf(r *model.Run) api.Run {
 	return api.Run{
-		ID:                r.ID,
-		Num:               r.Num,
-		Job:               r.Job,
-		Group:             r.Group,
-		State:             r.State.String(),
-		Class:             classOf(r),
-		Scheduled:         unixSecondsToAPITime(r.Tick),
-		Claimed:           api.Time(r.ClaimedMillis),
-		Started:           api.Time(r.StartedMillis),
-		Ended:             api.Time(r.EndedMillis),
-		Cause:             r.Cause,
-		Actor:             r.Actor,
-		Origin:            r.Origin,
-		Note:              r.Note,
-		Parent:            r.Parent,
-		Planned:           api.Time(r.PlannedMillis),
-		Parameters:        r.Parameters,
-		Command:           r.Command,
-		Retry:             attemptToAPI(r),
-		Key:               r.Key,
-		Subset:            r.Machines,
-		Counts:            countsToAPI(r.Counts, countIgnoredUnreachable(r)),
-		Text:              r.Text,
-		EndReason:         runEndReason(r).String(),
-		KilledBy:          r.KilledBy,
-		Killed:            api.Time(r.KilledMillis),
-		KilledAfterEnd:    wasKilledAfterEnd(r),
-		Back:              r.Backs, // machines that were assumed lost, but are still running the command
-		Rebooting:         rebootingMachinesOf(r),
-		Digest:            r.Digest.String(),
-		Term:              r.Term,
-		OutputDropped:     r.OutputDropped,
-		OutputNotRestored: r.OutputNotRestored,
+		ID:                  r.ID,
+		Num:                 r.Num,
+		Job:                 r.Job,
+		Group:               r.Group,
+		State:               r.State.String(),
+		Class:               classOf(r),
+		Scheduled:           unixSecondsToAPITime(r.Tick),
+		Claimed:             api.Time(r.ClaimedMillis),
+		Started:             api.Time(r.StartedMillis),
+		Ended:               api.Time(r.EndedMillis),
+		Cause:               r.Cause,
+		Actor:               r.Actor,
+		Origin:              r.Origin,
+		Note:                r.Note,
+		Parent:              r.Parent,
+		Planned:             api.Time(r.PlannedMillis),
+		Parameters:          r.Parameters,
+		Command:             r.Command,
+		Retry:               attemptToAPI(r),
+		Key:                 r.IdempotencyKey,
+		Subset:              r.Machines,
+		Counts:              countsToAPI(r.Counts, countIgnoredUnreachable(r)),
+		Text:                r.Text,
+		EndReason:           runEndReason(r).String(),
+		KilledBy:            r.KilledBy,
+		Killed:              api.Time(r.KilledMillis),
+		KilledAfterEnd:      wasKilledAfterEnd(r),
+		ReconnectedMachines: r.ReconnectedTargets, // machines that were assumed lost, but are still running the command
+		Rebooting:           rebootingMachinesOf(r),
+		Digest:              r.Digest.String(),
+		Term:                r.Term,
+		OutputDropped:       r.OutputDropped,
+		OutputNotRestored:   r.OutputNotRestored,
 	}
 }
 
@@ -187,7 +189,7 @@ func runToAPIOrNil(r *model.Run) *api.Run {
 func FailedMachinesOfRun(v View, r *model.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)
-	v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+	v.TargetStates(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 		if state.IsUnsuccessful() && !caughtUp[machine] {
 			names = append(names, machine)
 		}

@@ -4,7 +4,7 @@
 // Each node has one [Service], which holds the caches that requests share. [Service.SummarizerFor] returns a
 // [Summarizer], which builds summaries from one immutable [View] of the replicated state.
 //
-// The package is independent of HTTP and never changes the replicated state. Only [Service.RefreshIndex] starts a
+// The package is independent of HTTP and never changes the replicated state. Only [Service.RefreshIndexLoop] starts a
 // goroutine, and it waits for that goroutine before it returns.
 //
 // # Files

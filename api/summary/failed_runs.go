@@ -83,7 +83,7 @@ func (s *Summarizer) findNewestRunWithOpenFailure(newestFirst []*model.Run, open
 		if open.isWholeJob() && r.Counts.Counted() == 0 && r.FailsJob() {
 			return r.Num
 		}
-		s.View.FindOutcomes(r.Num, r.CountsAsFailure, func(machine string) {
+		s.View.FindMachinesByState(r.Num, r.CountsAsFailure, func(machine string) {
 			if open.find(machine) != nil {
 				num = r.Num
 			}
@@ -160,7 +160,7 @@ func (s *Summarizer) currentJobState(r *model.Run) string {
 	case haveFailuresEnded(&j):
 		return model.RunOK.String()
 	default:
-		lastFinished := cmp.Or(j.LastEnd, r) // LastEnd is nil if that run is not in the history
+		lastFinished := cmp.Or(j.StatusRun, r) // StatusRun is nil if that run is not in the history
 		return lastFinished.State.String()
 	}
 }

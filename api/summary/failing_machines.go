@@ -10,25 +10,25 @@ import (
 )
 
 // A job keeps failing on a machine until it succeeds there. The replicated state decides that, and this file only reads
-// its decision. JobStatus.LastEnd is the last failed run while the job is failing, if that run has ended and the
+// its decision. JobStatus.StatusRun is the last failed run while the job is failing, if that run has ended and the
 // history has it.
 
 // haveFailuresEnded reports whether the job has no open problem, although its last finished run failed.
 func haveFailuresEnded(j *model.JobStatus) bool {
-	return len(j.Problems) == 0 && j.LastEnd != nil && j.LastEnd.FailsJob()
+	return len(j.Problems) == 0 && j.StatusRun != nil && j.StatusRun.FailsJob()
 }
 
 // lastFailedRun returns the job's newest run with an open failure, or nil if that run is unfinished or gone.
 func lastFailedRun(j *model.JobStatus) *model.Run {
-	if !j.HasFailed() || j.LastEnd == nil || j.LastEnd.ID != j.Problems[0].Run {
+	if !j.HasFailed() || j.StatusRun == nil || j.StatusRun.ID != j.Problems[0].Run {
 		return nil
 	}
-	return j.LastEnd
+	return j.StatusRun
 }
 
 // unfinishedFailedRun returns the job's newest run with an open failure if that run is still in progress, or else nil.
 func unfinishedFailedRun(v View, j *model.JobStatus) *model.Run {
-	if !j.HasFailed() || j.Active == 0 {
+	if !j.HasFailed() || j.ActiveRuns == 0 {
 		return nil
 	}
 	if r, ok := v.RunByID(j.Problems[0].Run); ok && !r.State.Final() {
@@ -41,7 +41,7 @@ func unfinishedFailedRun(v View, j *model.JobStatus) *model.Run {
 func OpenProblems(v View, j *model.JobStatus) (problems []api.JobProblem) {
 	for _, p := range j.Problems {
 		out := api.JobProblem{
-			Kind: string(p.Kind), Run: p.Run, Count: p.Count, Due: api.Time(p.DueMillis), Known: p.Known,
+			Kind: string(p.Kind), Run: p.Run, Count: p.MachineCount, Due: api.Time(p.DueMillis), Known: p.Known,
 		}
 		for _, machine := range p.Machines {
 			out.Machines = append(out.Machines, machine.Name)
@@ -142,7 +142,7 @@ func (open openFailures) countNotStarted(v View) (count int) {
 	for _, num := range open.runs() {
 		isNotStarted := func(state model.TargetState) bool { return state == model.NotStarted }
 		if r, ok := v.Run(num); ok && r.Counts[model.NotStarted] > 0 {
-			v.FindOutcomes(num, isNotStarted, func(machine string) {
+			v.FindMachinesByState(num, isNotStarted, func(machine string) {
 				if f := open.find(machine); f != nil && f.Run == num {
 					count++
 				}

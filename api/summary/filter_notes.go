@@ -136,7 +136,7 @@ func (s *Summarizer) findUnknownPerson(ctx context.Context, name string, mayList
 		return nil
 	}
 
-	activity, err := s.Activity(ctx, ActivityQuery{Tokens: mayListTokens, Limit: math.MaxInt})
+	activity, err := s.Activity(ctx, ActivityQuery{IncludeTokens: mayListTokens, Limit: math.MaxInt})
 	if err != nil {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *
 		unknown = s.checkGroupName(q.Group)
 	}
 	if q.Person != "" {
-		unknown = append(unknown, s.findUnknownPerson(ctx, q.Person, q.Tokens)...)
+		unknown = append(unknown, s.findUnknownPerson(ctx, q.Person, q.IncludeTokens)...)
 	}
 	if len(unknown) == 0 {
 		return nil

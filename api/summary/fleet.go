@@ -27,7 +27,9 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	runIDs := map[uint64]string{}
 	rebooting := s.rebootingMachines()
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
-		out := api.FleetMachine{Machine: m.Name, Heard: api.Time(m.Heard), Host: m.Host, Wrapper: m.Version}
+		out := api.FleetMachine{
+			Machine: m.Name, LastContact: api.Time(m.LastReportMillis), Host: m.Host, Wrapper: m.WrapperVersion,
+		}
 		out.Rebooting = rebooting[m.Name]
 		if n := len(m.Results); n > 0 {
 			last := m.Results[n-1]
@@ -94,7 +96,7 @@ func (s *Summarizer) Targets(job *model.Job, matched api.Matched) api.JobTargets
 	}
 	now := s.Now.UnixMilli()
 	for _, w := range s.View.Windows() {
-		wasCanceled := w.OffMillis != 0
+		wasCanceled := w.CanceledMillis != 0
 		if !wasCanceled && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {
 			out.Maintenance = describeMaintenanceWindow(&w)
 		}

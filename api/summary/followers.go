@@ -180,10 +180,10 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 		}
 		f.predictJobStarts(predecessor) // fills in its firstTrigger and blockedStarts
 
-		// A job with several predecessors needs only one success of each, at any time. AfterMissing lists the
+		// A job with several predecessors needs only one success of each, at any time. PendingPredecessors lists the
 		// predecessors whose success j is still waiting for.
 		if len(names) > 1 {
-			hasSucceeded := !slices.Contains(j.AfterMissing, name)
+			hasSucceeded := !slices.Contains(j.PendingPredecessors, name)
 			willRun := predecessor.firstTrigger != 0
 			if hasSucceeded || willRun {
 				continue

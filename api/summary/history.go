@@ -15,7 +15,7 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 		out.States[r.State.String()]++
 		return true
 	})
-	out.HistoryFrom, out.Shorter = historyStart(v, q)
+	out.HistoryFrom, out.ShorterHistories = historyStart(v, q)
 	out.NothingDeleted = IsHistoryWhole(v, q)
 	return out, next
 }
@@ -40,7 +40,7 @@ func findMissingHistory(v View, q *RunQuery) (from api.Time, shorterJobs int) {
 // IsHistoryWhole reports whether none of q's runs can have been deleted, as in a new cluster.
 func IsHistoryWhole(v View, q *RunQuery) bool {
 	j, _ := v.Job(q.Job)
-	return !v.HasDeletedRuns() && !j.Trimmed
+	return !v.HasDeletedRuns() && !j.HistoryTrimmed
 }
 
 // findMissingHistoryOfPeriod is like findMissingHistory, but reports nothing for a query without a time filter. A query
@@ -72,7 +72,7 @@ func CountJobsWithShorterHistory(v View, q *RunQuery) int {
 // begins later.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	filter := q.newMatcher(v).filter
-	from = api.Time(v.HistoryFrom(filter.Job))
+	from = api.Time(v.HistoryStartMillis(filter.Job))
 	laterStartByJob = map[string]api.Time{}
 	if filter.Job != "" {
 		return from, laterStartByJob
@@ -80,8 +80,8 @@ func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[strin
 
 	for j := range jobsIn(v) {
 		// A job's history can only be shorter if it was trimmed to the per-job limit.
-		if j.Trimmed && filter.PassesJob(j.Job.Name, j.Job.Group) {
-			if jobFrom := api.Time(v.HistoryFrom(j.Job.Name)); jobFrom > from {
+		if j.HistoryTrimmed && filter.MatchesJob(j.Job.Name, j.Job.Group) {
+			if jobFrom := api.Time(v.HistoryStartMillis(j.Job.Name)); jobFrom > from {
 				laterStartByJob[j.Job.Name] = jobFrom
 			}
 		}

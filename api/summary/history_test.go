@@ -65,10 +65,10 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 		{summary.RunQuery{Person: "ben"}, []uint64{4, 3}},
 		{summary.RunQuery{Causes: []string{model.CauseManual}}, []uint64{3}},
 		{summary.RunQuery{Machines: []string{"a"}}, []uint64{2, 1}},
-		{summary.RunQuery{Machines: []string{"a"}, Outcome: failed}, []uint64{2}},
-		{summary.RunQuery{Machines: []string{"[bc]"}, Outcome: failed}, []uint64{1}},
+		{summary.RunQuery{Machines: []string{"a"}, TargetState: failed}, []uint64{2}},
+		{summary.RunQuery{Machines: []string{"[bc]"}, TargetState: failed}, []uint64{1}},
 		{summary.RunQuery{Machines: []string{"b", "nobody"}}, []uint64{3, 1}},
-		{summary.RunQuery{Outcome: func(s model.TargetState) bool { return s == model.OK }},
+		{summary.RunQuery{TargetState: func(s model.TargetState) bool { return s == model.OK }},
 			[]uint64{4, 3, 2, 1}},
 		{summary.RunQuery{
 			SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli(),
@@ -108,7 +108,8 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 		t.Helper()
 		text := ""
 		for _, m := range got.Machines {
-			text += fmt.Sprintf("%d. %s %d/%d in %d; ", m.Rank, m.Machine, m.Alone, m.Failed, m.AloneJobCount)
+			text += fmt.Sprintf("%d. %s %d/%d in %d; ", m.Rank, m.Machine, m.FailedAlone, m.Failed,
+				m.FailedAloneJobCount)
 		}
 		text += fmt.Sprint(got.Total)
 		if text != want {
@@ -217,7 +218,7 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 
 func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 	n := apitest.New()
-	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web-*", IsPattern: true, FromMillis: 1})
 	got := newSummarizer(t, n).Targets(&model.Job{Name: "j"}, api.Matched{
 		Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}},
 	})

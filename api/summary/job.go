@@ -52,11 +52,11 @@ func (s *Summarizer) FullJob(status *model.JobStatus, nextStart api.Time) api.Jo
 	out := s.ListedJob(status, new(s.ContextOf(status, nextStart)))
 	s.AddPendingStarts(&out)
 	out.Chain = s.ChainOf(out.Name)
-	out.Written = status.Job.Written // the user's YAML, converted to JSON
+	out.Written = status.Job.AsWritten // the user's YAML, converted to JSON
 	if job := status.Job; job.Function == "" && job.Shell == "" {
 		out.RunsWith = script.RunnerOf(job.Command, job.Env).String()
 	}
-	out.Source = s.service.Node.Source(status.Job.Name, status.Digest)
+	out.Source = s.service.Node.JobSource(status.Job.Name, status.Digest)
 	return out
 }
 
@@ -70,9 +70,9 @@ func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 		Schedule: api.Schedule{
 			Expr:     cronexpr.FieldsOf(&job.Schedule).Expr(),
 			Entries:  cronexpr.EntriesOf(&job.Schedule),
-			Written:  job.Schedule.Written,
+			Written:  job.Schedule.AsWritten,
 			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"),
-			DayMatch: formatCronDayOperator(job.Schedule.MatchAny),
+			DayMatch: formatCronDayOperator(job.Schedule.MatchEitherDay),
 			Every:    job.Schedule.Every,
 		},
 		Command:               job.Command,
@@ -84,8 +84,8 @@ func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 		TargetType:            job.TargetType,
 		NumberOfTargets:       job.NumberOfTargets,
 		Batch:                 formatBatchSize(job.Batch),
-		Unreachable:           formatUnreachableTolerance(job.Unreachable),
-		Success:               formatPercentOrEmpty(job.Success),
+		Unreachable:           formatUnreachableTolerance(job.MaxUnreachable),
+		Success:               formatPercentOrEmpty(job.MinSuccess),
 		After:                 job.After,
 		AfterAll:              job.AfterAll,
 		AfterFailure:          job.AfterFailure,
@@ -102,22 +102,22 @@ func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 		KillGrace:             job.KillGrace.Seconds(),
 		MisfireGrace:          job.MisfireGrace.Seconds(),
 		AllowOverlap:          job.AllowOverlap,
-		Overlap:               cmp.Or(job.Overlap, job.Queue), // both come from the job's "overlap" key
+		Overlap:               cmp.Or(job.OverlapScope, job.OverlapAction), // both come from the job's "overlap" key
 		Splay:                 job.Splay.Seconds(),
-		StopAfter:             job.StopAfter.String(),
+		StopAfter:             job.StopAfterFailures.String(),
 		Reboot:                rebootToAPI(job.Reboot),
 		OutputLimit:           job.OutputLimit,
 		UseWrapper:            job.UseWrapper,
-		Start:                 job.Start,
+		StartMode:             job.StartMode,
 		Shell:                 job.Shell,
 		Notify:                job.Notify,
 		NotifyOutput:          job.NotifyOutput,
 		NotifyAfter:           job.NotifyAfter,
 		FinishWithin:          job.FinishWithin.Seconds(),
 		HeartbeatURL:          job.HeartbeatURL,
-		Active:                status.Active,
+		Active:                status.ActiveRuns,
 		LastRun:               runToAPIOrNil(status.LastRun),
-		LastEnd:               runToAPIOrNil(lastFinishedRunToReport(status)),
+		DecidingRun:           runToAPIOrNil(lastFinishedRunToReport(status)),
 		Failing:               status.IsFailing(),
 		AwaitsRetry:           status.AwaitsRetry,
 		FailsOn:               failingMachineNames(status),
@@ -129,14 +129,14 @@ func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 		Digest:                status.Digest.String(),
 		Revision:              status.Revision,
 		Paused:                windowToAPIOrNil(status.Paused, now),
-		AfterMissing:          status.AfterMissing,
+		AfterMissing:          status.PendingPredecessors,
 	}
 
 	schedule := scheduleOf(job)
 	_, hasFutureTicks := schedule.Next(now)
 	out.Schedule.Except = schedule.ExcludedDateNames()
 	out.Schedule.Words = describeTriggers(job, schedule.Description(), hasFutureTicks)
-	out.Never = !hasFutureTicks
+	out.NeverDue = !hasFutureTicks
 	out.Next = nextStart
 	return out
 }
@@ -145,16 +145,16 @@ func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 func lastFinishedRunToReport(status *model.JobStatus) *model.Run {
 	newest := status.LastRun
 	if newest == nil {
-		return status.LastEnd
+		return status.StatusRun
 	}
 
-	// While the job is failing, LastEnd is its newest failed run, which may be older than LastRun. Users should still
+	// While the job is failing, StatusRun is its newest failed run, which may be older than LastRun. Users should still
 	// see that the newest run was killed or found no machines, unless it was meant for only some of the job's machines.
 	wasForAllMachines := len(newest.Machines) == 0
 	if wasForAllMachines && (newest.State == model.RunKilled || newest.State == model.RunNoTargets) {
 		return newest
 	}
-	return status.LastEnd
+	return status.StatusRun
 }
 
 // failingMachineNames returns the machines on which a job has failed and not succeeded since.
@@ -185,7 +185,7 @@ func machinesFailingFromOtherRuns(v View, j *model.JobStatus, run uint64) []stri
 		return nil
 	}
 	failedInRun := map[string]bool{}
-	v.FindOutcomes(run, model.TargetState.IsUnsuccessful, func(machine string) { failedInRun[machine] = true })
+	v.FindMachinesByState(run, model.TargetState.IsUnsuccessful, func(machine string) { failedInRun[machine] = true })
 	return slices.DeleteFunc(names, func(name string) bool { return failedInRun[name] })
 }
 
@@ -249,5 +249,5 @@ func retryToAPI(r model.Retry) *api.JobRetry {
 	if r.Times == 0 {
 		return nil
 	}
-	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.Lost}
+	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.IncludesLost}
 }

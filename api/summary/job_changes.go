@@ -50,10 +50,10 @@ func isQueuedRunOfRemovedJob(v View, r *model.Run) bool {
 		return false
 	}
 	_, exists := v.Job(r.Job)
-	// WaitsFor also reports the wait for a splay, the delay that spreads out the starts of a run's machines. That wait
-	// doesn't count as being queued.
+	// WaitReason also reports the wait for a splay, the delay that spreads out the starts of a run's machines. That
+	// wait doesn't count as being queued.
 	mayWaitForSplay := r.Splay != nil && r.Splay.NextMillis != 0
-	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
+	return !exists && !mayWaitForSplay && v.WaitReason(r.Num) != ""
 }
 
 // retryStatusOf returns r's retry status in its API form. For a pending retry, it also predicts whether the retry will

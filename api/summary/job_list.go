@@ -83,7 +83,7 @@ func (s *Summarizer) jobStateLabels(j *jobWithHistory) (states []string) {
 	if j.IsFailing() {
 		states = append(states, "failing")
 	}
-	if j.Active > 0 || (j.LastRun != nil && !j.LastRun.State.Final()) {
+	if j.ActiveRuns > 0 || (j.LastRun != nil && !j.LastRun.State.Final()) {
 		states = append(states, "running")
 	}
 	if j.PausedAt(s.Now.UnixMilli()) {

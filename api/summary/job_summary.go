@@ -28,21 +28,21 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 	scheduleHasEnded := j.nextStart == 0 && s.hasNoFutureScheduledTime(j)
 	scheduleText := scheduleOf(j.Job).Description()
 	out := api.JobSummary{
-		Name:        j.Job.Name,
-		Group:       j.Job.Group,
-		Description: abbreviateDescription(j.Job),
-		InARow:      streakLengthOf(j),
-		UsualMillis: j.history.Usual.Milliseconds(),
-		Next:        j.nextStart,
-		Words:       describeTriggers(j.Job, scheduleText, !scheduleHasEnded),
-		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
-		Expr:        cronexpr.FieldsOf(&j.Job.Schedule).Expr(),
-		Targets:     j.machineCount,
-		Recent:      recentStarts(j.history.Recent, s.latestSkipRecords(j.Job.Name, maxRecentStarts)),
+		Name:          j.Job.Name,
+		Group:         j.Job.Group,
+		Description:   abbreviateDescription(j.Job),
+		InARow:        streakLengthOf(j),
+		UsualMillis:   j.history.Usual.Milliseconds(),
+		Next:          j.nextStart,
+		ScheduleWords: describeTriggers(j.Job, scheduleText, !scheduleHasEnded),
+		Timezone:      cmp.Or(j.Job.Schedule.Timezone, "UTC"),
+		Expr:          cronexpr.FieldsOf(&j.Job.Schedule).Expr(),
+		Targets:       j.machineCount,
+		Recent:        recentStarts(j.history.Recent, s.latestSkipRecords(j.Job.Name, maxRecentStarts)),
 	}
 
-	// LastEnd is the finished run that represents the job's status. LastRun is the newest run, finished or not.
-	if r := j.LastEnd; r != nil {
+	// StatusRun is the finished run that represents the job's status. LastRun is the newest run, finished or not.
+	if r := j.StatusRun; r != nil {
 		last := summarizeRunOfJob(r, j.Job, j.history.Usual)
 		if lastLines != nil && r.FailsJob() {
 			last.First = lastLines.firstFailure(r)
@@ -77,8 +77,8 @@ func newestUnfinishedRun(v View, j *model.JobStatus) (newest *model.Run) {
 	if j.LastRun != nil && !j.LastRun.State.Final() {
 		return j.LastRun
 	}
-	if j.Active > 0 {
-		for r := range v.Unfinished {
+	if j.ActiveRuns > 0 {
+		for r := range v.UnfinishedRuns {
 			if r.Job == j.Job.Name && (newest == nil || r.Num > newest.Num) {
 				newest = r
 			}
@@ -89,15 +89,15 @@ func newestUnfinishedRun(v View, j *model.JobStatus) (newest *model.Run) {
 
 // streakLengthOf returns the length of the job's current streak of failures or successes.
 func streakLengthOf(j *jobWithHistory) int {
-	streakInHistory := j.history.InARow // consecutive runs that all failed, or all did not
-	failuresInStatus := j.Failures      // consecutive failed runs and missed starts
+	streakInHistory := j.history.Streak // consecutive runs that all failed, or all did not
+	failuresInStatus := j.FailureStreak // consecutive failed runs and missed starts
 	if !j.HasFailed() || failuresInStatus <= 0 {
 		return streakInHistory
 	}
 
 	// A success on other machines ends the streak in the history, although the job is still failing. So use the count
 	// in the status.
-	streak := min(failuresInStatus, index.MaxInARow)
+	streak := min(failuresInStatus, index.MaxStreak)
 
 	// That count restarts after a restore, so a streak of failures in the history may be longer.
 	recent := j.history.Recent
@@ -123,14 +123,15 @@ func recentStarts(runs []index.RecentRun, skips []model.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
 		starts = append(starts, api.Start{
-			At: api.Time(r.At), State: r.State.String(), Class: r.Class.String(), Run: r.ID, Millis: r.Took,
+			At: api.Time(r.AtMillis), State: r.State.String(), Class: r.Class.String(), Run: r.ID,
+			Millis:    r.DurationMillis,
 			DidNotRun: r.Class.DidNotRun(),
 		})
 	}
 
 	// Each skip record is a series of Count skipped starts, from First to Last. Begin with the newest record.
 	for _, skip := range slices.Backward(skips) {
-		isOlderThanAllRuns := len(runs) > 0 && unixSecondsToAPITime(skip.Last) < api.Time(runs[0].At)
+		isOlderThanAllRuns := len(runs) > 0 && unixSecondsToAPITime(skip.Last) < api.Time(runs[0].AtMillis)
 		if isOlderThanAllRuns && len(starts) >= maxRecentStarts {
 			break
 		}

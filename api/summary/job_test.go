@@ -20,7 +20,7 @@ func TestLastEndForAPIWhileJobFails(t *testing.T) {
 		{model.Run{ID: "killed", State: model.RunKilled}, "killed"},
 		{model.Run{ID: "no machine", State: model.RunNoTargets}, "no machine"},
 	} {
-		if got := lastFinishedRunToReport(&model.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
+		if got := lastFinishedRunToReport(&model.JobStatus{LastRun: &tc.last, StatusRun: failed}); got.ID != tc.want {
 			t.Errorf("after %s: %s, want %s", tc.last.ID, got.ID, tc.want)
 		}
 	}

@@ -14,13 +14,13 @@ const maxJobWarnings = 20
 // JobWarnings returns the warnings about the named job in this node's configuration files. It also works for a job that
 // is in the files, but not in the active configuration.
 func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarnings {
-	out := api.JobWarnings{Warnings: []model.Problem{}}
+	out := api.JobWarnings{Warnings: []model.Diagnostic{}}
 	_, isActive := s.View.Job(job)
-	for _, p := range s.service.Node.Status(ctx).UnmergedProblems {
+	for _, p := range s.service.Node.Status(ctx).UnmergedDiagnostics {
 		isWanted := p.Level == "warning" || (p.Level == "note" && !isActive)
 
-		// Skip problems that only point out a difference from the Python version of Saltpeter.
-		if !isWanted || p.Python || !s.isConfigKeyOfJob(p.Path, job) {
+		// Skip problems that only point out a difference from the IsPythonDifference version of Saltpeter.
+		if !isWanted || p.IsPythonDifference || !s.isConfigKeyOfJob(p.Path, job) {
 			continue
 		}
 		p.Source = "" // not every user may see the files' contents

@@ -54,7 +54,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 		out.Running = new(s.summarizeRun(j.LastRun, usualDuration))
 	}
 	out.Trend = s.jobDurationTrend(name)
-	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
+	out.DaysOff = s.upcomingExcludedDays(&status.Job.Schedule)
 
 	out.Job = s.FullJob(&status, j.nextStart)
 	out.Definition = string(out.Job.Written)
@@ -123,7 +123,7 @@ func (s *Summarizer) upcomingExcludedDays(schedule *model.Schedule) (days []api.
 	for i := 0; i <= excludedDaysAhead && len(days) < maxUpcoming; i++ {
 		noon := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
 		reason := parsed.SkipReason(noon) // empty if the day is not excluded
-		day := cronexpr.SkippedDay{Day: noon.Format(time.DateOnly), For: reason}
+		day := cronexpr.SkippedDay{Day: noon.Format(time.DateOnly), Reason: reason}
 		// Don't list the days that an "every" interval skips, because there would be too many.
 		if reason != "" && !day.SkippedByRecurrence() {
 			days = append(days, api.DayOff(day))
@@ -147,7 +147,7 @@ func (s *Summarizer) summarizeFailingMachines(open openFailures, lastLines *last
 	out := []api.FailingMachine{}
 	for _, f := range firstN(open, maxFailingMachines) {
 		machine := api.FailingMachine{
-			Machine: f.Machine, State: f.State.String(), InARow: f.Streak, Of: f.Streak + 1,
+			Machine: f.Machine, State: f.State.String(), InARow: f.Streak, RunsExamined: f.Streak + 1,
 		}
 		if t, ok := s.View.FindTarget(f.Run, f.Machine); ok {
 			machine.State = t.State.String()

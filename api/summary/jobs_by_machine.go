@@ -98,13 +98,13 @@ func (s *machineSet) isUsedByJob(j *model.JobStatus) bool {
 	}
 
 	// Only Salt can evaluate the expression, so go by the last run.
-	if j.LastEnd == nil {
+	if j.StatusRun == nil {
 		return false
 	}
-	isUsed := s.hasMachineOfRun(j.LastEnd)
+	isUsed := s.hasMachineOfRun(j.StatusRun)
 	// A run on only some of the matching machines can't prove that the expression matches none of the set.
 	// Run.Machines is set only if the run was limited to certain machines.
-	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.LastEnd.Machines) == 0
+	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.StatusRun.Machines) == 0
 	if isUsed || ranOnAllMatches {
 		s.usedByCache[target] = isUsed
 	}
@@ -119,7 +119,7 @@ func (s *machineSet) hasNameMatching(pattern string) bool {
 }
 
 func (s *machineSet) hasMachineOfRun(r *model.Run) (found bool) {
-	s.view.Outcomes(r.Num, func(_ uint32, name string, _ model.TargetState) bool {
+	s.view.TargetStates(r.Num, func(_ uint32, name string, _ model.TargetState) bool {
 		s.comparisons++
 		found = s.has[name]
 		return !found
@@ -189,8 +189,8 @@ func searchableText(j *jobWithHistory) string {
 	scheduleText := scheduleOf(j.Job).Description()
 	fields := []string{j.Job.Name, j.Job.Group, scheduleText, j.Job.AfterFailure, j.Job.Command, j.Job.Description}
 	parts := slices.Concat(fields, j.Job.Predecessors(), j.Job.Targets)
-	if j.LastEnd != nil {
-		parts = append(parts, j.LastEnd.State.String())
+	if j.StatusRun != nil {
+		parts = append(parts, j.StatusRun.State.String())
 	}
 	return strings.ToLower(strings.Join(parts, "\n"))
 }

@@ -37,9 +37,9 @@ type outcomeReadCounter struct {
 	reads int
 }
 
-func (c *outcomeReadCounter) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
+func (c *outcomeReadCounter) FindMachinesByState(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	c.reads++
-	c.View.FindOutcomes(run, wanted, yield)
+	c.View.FindMachinesByState(run, wanted, yield)
 }
 
 func thousandMachines() []string {
@@ -54,9 +54,9 @@ func TestRefreshIndexPrefetchesFailedMachinesOfLargeRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()
 		service := summary.New(summary.Config{
-			Node: n, Touched: index.NewChangeTracker(), Now: n.Now, Log: slog.New(slog.DiscardHandler),
+			Node: n, ChangeTracker: index.NewChangeTracker(), Now: n.Now, Log: slog.New(slog.DiscardHandler),
 		})
-		go func() { _ = service.RefreshIndex(t.Context()) }()
+		go func() { _ = service.RefreshIndexLoop(t.Context()) }()
 		for _, age := range []time.Duration{6 * 24 * time.Hour, time.Hour} {
 			time.Sleep(time.Minute)
 			addFinishedRun(n, "job", age, thousandMachines(), "m001")
@@ -101,14 +101,14 @@ func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
 // slowOutcomesView takes 100 ms to read the results of a run.
 type slowOutcomesView struct{ summary.View }
 
-func (v slowOutcomesView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
+func (v slowOutcomesView) TargetStates(run uint64, yield func(uint32, string, model.TargetState) bool) {
 	time.Sleep(100 * time.Millisecond)
-	v.View.Outcomes(run, yield)
+	v.View.TargetStates(run, yield)
 }
 
-func (v slowOutcomesView) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
+func (v slowOutcomesView) FindMachinesByState(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	time.Sleep(100 * time.Millisecond)
-	v.View.FindOutcomes(run, wanted, yield)
+	v.View.FindMachinesByState(run, wanted, yield)
 }
 
 func TestMachineListReadsLargeRunsUntilRankingTimeout(t *testing.T) {

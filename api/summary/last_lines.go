@@ -97,7 +97,7 @@ func tailBytesToRead(t *model.Target) uint64 {
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *model.Target) (outputTail, bool) {
 	// Stored is the size of the output in bytes. Without output, the message comes from the recorded result.
-	if t.Stored == 0 {
+	if t.StoredBytes == 0 {
 		message := fallbackResultMessage(t)
 		if earlier, ok := l.findEarlierAttempt(t); ok {
 			earlierMessage := cmp.Or(l.messageOf(&earlier), earlier.State.String())
@@ -107,7 +107,7 @@ func (l *lastOutputLineReader) outputTailOf(t *model.Target) (outputTail, bool) 
 	}
 
 	// Use the cache, or else read the output if there is still time.
-	key := outputTailKey{t.Ref, t.Stored, t.State}
+	key := outputTailKey{t.Ref, t.StoredBytes, t.State}
 	if tail, ok := l.service.tails.byTarget.Get(key); ok {
 		return tail, true
 	}
@@ -123,10 +123,10 @@ func (l *lastOutputLineReader) outputTailOf(t *model.Target) (outputTail, bool) 
 	if err != nil {
 		return outputTail{}, false
 	}
-	text := failure.TrimPartialFirstLine(data, t.Stored)
+	text := failure.TrimPartialFirstLine(data, t.StoredBytes)
 	readMore := func(maxBytes uint64) string {
 		data, err = l.service.readOutputTail(ctx, t, maxBytes)
-		return failure.TrimPartialFirstLine(data, t.Stored)
+		return failure.TrimPartialFirstLine(data, t.StoredBytes)
 	}
 	usual, isReadable := l.usualLinesFor(ctx, t)
 	message := failure.MessageForTarget(t, text, readMore, usual)
@@ -150,7 +150,7 @@ func (l *lastOutputLineReader) usualLinesFor(ctx context.Context, t *model.Targe
 	var usual failure.UsualLines
 	r, _ := l.view.Run(t.Ref.Run)
 	if success, ok := failure.FindLastSuccess(l.view, r); ok {
-		key := outputTailKey{success.Ref, success.Stored, success.State}
+		key := outputTailKey{success.Ref, success.StoredBytes, success.State}
 		if usual, ok = l.service.tails.usual.Get(key); !ok {
 			data, err := l.service.readOutputTail(ctx, &success, failure.MaxSearchedBytes)
 			if err != nil {
@@ -189,15 +189,15 @@ func (l *lastOutputLineReader) findEarlierAttempt(t *model.Target) (model.Target
 
 // readOutputTail reads up to maxBytes from the end of t's output.
 func (s *Service) readOutputTail(ctx context.Context, t *model.Target, maxBytes uint64) ([]byte, error) {
-	if t.Stored == 0 {
+	if t.StoredBytes == 0 {
 		return nil, nil
 	}
 	out, err := s.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return nil, err
 	}
-	buf := make([]byte, min(t.Stored, maxBytes))
-	n, err := out.ReadAt(buf, int64(t.Stored)-int64(len(buf)))
+	buf := make([]byte, min(t.StoredBytes, maxBytes))
+	n, err := out.ReadAt(buf, int64(t.StoredBytes)-int64(len(buf)))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}

@@ -63,8 +63,8 @@ type readerTurn struct {
 
 type turnKey struct{}
 
-// InTurn waits for a reader's turn, and then calls read.
-func (s *Service) InTurn(ctx context.Context, read func(context.Context) error) error {
+// LimitRead waits for a reader's turn, and then calls read.
+func (s *Service) LimitRead(ctx context.Context, read func(context.Context) error) error {
 	limiter := s.readLimiter
 	if err := takeSlot(ctx, limiter.short); err != nil {
 		return err
@@ -128,20 +128,20 @@ func (s *Service) InSearchSlot(ctx context.Context, work func()) error {
 	return nil
 }
 
-// SearchWith calls search as one of the node's searches. Meanwhile, pattern takes turns with the others, and it stops
+// LimitSearch calls search as one of the node's searches. Meanwhile, pattern takes turns with the others, and it stops
 // matching when ctx ends.
-func (s *Summarizer) SearchWith(ctx context.Context, pattern *grep.Pattern, search func() error) error {
+func (s *Summarizer) LimitSearch(ctx context.Context, pattern *grep.Pattern, search func() error) error {
 	limiter := s.service.searchLimiter
 	if err := limiter.acquire(ctx); err != nil {
 		return err
 	}
 	defer limiter.release()
 	if pattern != nil {
-		pattern.Pause = func() bool {
+		pattern.ShouldContinue = func() bool {
 			limiter.letOtherSearchesRun()
 			return ctx.Err() == nil
 		}
-		defer func() { pattern.Pause = nil }()
+		defer func() { pattern.ShouldContinue = nil }()
 	}
 	return cmp.Or(search(), ctx.Err())
 }

@@ -29,7 +29,7 @@ func TestReadsTakeTurns(t *testing.T) {
 			for i := range 50 {
 				wg.Go(func() {
 					time.Sleep(time.Duration(i))
-					_ = s.InTurn(t.Context(), func(ctx context.Context) error {
+					_ = s.LimitRead(t.Context(), func(ctx context.Context) error {
 						if test.asksSalt && AwaitSaltTurn(ctx) != nil {
 							t.Error("no turn for Salt")
 						}

@@ -16,9 +16,9 @@ func isRunOnMachineSubset(r *model.Run) bool {
 
 // lastRunOnAllMachines returns the job's newest finished run that was not limited to some machines, or nil.
 func (s *Summarizer) lastRunOnAllMachines(j *model.JobStatus) (full *model.Run) {
-	// LastEnd is the job's last finished run, or its newest failed run while the job is failing.
-	if j.LastEnd == nil || !isRunOnMachineSubset(j.LastEnd) {
-		return j.LastEnd
+	// StatusRun is the job's last finished run, or its newest failed run while the job is failing.
+	if j.StatusRun == nil || !isRunOnMachineSubset(j.StatusRun) {
+		return j.StatusRun
 	}
 	seen := 0
 	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *model.Run) bool {
@@ -44,10 +44,10 @@ func (s *Summarizer) lastAndNextMachineCount(j *model.JobStatus) (last, next int
 	return r.Counts.Total(), r.Counts.Total()
 }
 
-// ExpectedMachines estimates the number of machines in the job's next run. The estimate comes from the latest run that
-// covered all of the job's machines. It is 0 if there is no such run, or if the job's "targets" setting has changed
-// since then.
-func (s *Summarizer) ExpectedMachines(job string) int {
+// ExpectedMachineCount estimates the number of machines in the job's next run. The estimate comes from the latest run
+// that covered all of the job's machines. It is 0 if there is no such run, or if the job's "targets" setting has
+// changed since then.
+func (s *Summarizer) ExpectedMachineCount(job string) int {
 	j, ok := s.View.Job(job)
 	if !ok {
 		return 0

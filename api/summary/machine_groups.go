@@ -53,7 +53,7 @@ type machineGroup struct {
 type machineGroupKey struct {
 	state        model.TargetState
 	code, signal int
-	assumed      bool   // Target.Presumed: the result is only assumed, because the machine went silent
+	assumed      bool   // Target.Assumed: the result is only assumed, because the machine went silent
 	rebooting    string // see api.MachineGroup
 	hasRebooted  bool
 	// normalizedDigest identifies the message and the last lines of output, ignoring the numbers in them.
@@ -74,7 +74,7 @@ func (g *machineGrouper) addRun(v View, r *model.Run, query string) {
 		}
 		group := g.addTarget(&t)
 
-		if t.State == model.Lost && !t.Back { // lost, and has not reconnected
+		if t.State == model.Lost && !t.Reconnected { // lost, and has not reconnected
 			// The machine had already been silent for r.LostAfterMillis when it was declared lost. The group shows the
 			// shortest silence of its machines.
 			silentMillis := g.nowMillis - t.EndedMillis + r.LostAfterMillis
@@ -91,22 +91,23 @@ func (g *machineGrouper) addTarget(t *model.Target) *machineGroup {
 	key, tail := g.keyOf(t) // also sets g.message
 	group := g.groups[key]
 	if group == nil {
-		// Same says that the machines' output is similar. Identical says that it differs only in their own names.
+		// SimilarOutput says that the machines' output is similar. IdenticalOutput says that it differs only in their
+		// own names.
 		group = &machineGroup{tail: tail, MachineGroup: api.MachineGroup{
-			State:     t.State.String(),
-			Code:      t.Code,
-			Signal:    t.Signal,
-			Presumed:  t.Presumed,
-			Same:      key.outputRead,
-			Identical: key.outputRead,
-			EndReason: t.EndReason.String(),
-			Rebooting: key.rebooting,
+			State:           t.State.String(),
+			Code:            t.Code,
+			Signal:          t.Signal,
+			Assumed:         t.Assumed,
+			SimilarOutput:   key.outputRead,
+			IdenticalOutput: key.outputRead,
+			EndReason:       t.EndReason.String(),
+			Rebooting:       key.rebooting,
 		}}
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
 
-	group.Identical = group.Identical && tail.exactDigest == group.tail.exactDigest
+	group.IdenticalOutput = group.IdenticalOutput && tail.exactDigest == group.tail.exactDigest
 	group.messages.Add(&g.message)
 	if g.appliesStates && t.State == model.Failed && key.outputRead {
 		g.updateHiddenLineCount(&group.MachineGroup, t)
@@ -124,7 +125,7 @@ func (g *machineGrouper) filterBy(ctx context.Context, s *Summarizer, query stri
 	const isRegexp = false
 	g.pattern, _ = grep.Compile(query, isRegexp, s.IgnoreCase) // a text that no line can have matches nothing
 	asked := time.Now()
-	return s.SearchWith(ctx, g.pattern, func() error {
+	return s.LimitSearch(ctx, g.pattern, func() error {
 		g.lastLines.deadline = g.lastLines.deadline.Add(time.Since(asked)) // waiting doesn't count
 		add()
 		return nil
@@ -140,7 +141,7 @@ func (g *machineGrouper) matchesQuery(t *model.Target, query string, deadline ti
 	if g.isOutputMissing(t) {
 		return false
 	}
-	if t.Stored == 0 || g.pattern == nil {
+	if t.StoredBytes == 0 || g.pattern == nil {
 		return false
 	}
 
@@ -163,13 +164,13 @@ func (g *machineGrouper) matchesQuery(t *model.Target, query string, deadline ti
 // isOutputMissing reports whether the machine's output was deleted, or the caller may not read it.
 func (g *machineGrouper) isOutputMissing(t *model.Target) bool {
 	// A machine may have sent output after the run's output was deleted.
-	return g.isMasked || (g.outputDropped && t.Stored == 0)
+	return g.isMasked || (g.outputDropped && t.StoredBytes == 0)
 }
 
 // keyOf returns the key by which the target's machine is grouped. It also returns a summary of the machine's last
 // output lines. As a side effect, it stores the machine's parsed message in g.message.
 func (g *machineGrouper) keyOf(t *model.Target) (key machineGroupKey, tail outputTail) {
-	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
+	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Assumed}
 	key.hasRebooted = t.EndReason == model.ReasonRebooted
 	if t.Reboot != nil {
 		key.rebooting = rebootingOf(t.Reboot).Text()
@@ -244,7 +245,8 @@ func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *model
 	if group.Count == 0 { // t is the first machine
 		group.MoreLines = moreLines
 	}
-	isLowerBound := t.Stored > tailBytesToRead(t) || t.LeftOut > 0 // only part of the output was read or stored
+	// Perhaps only part of the output was read or stored.
+	isLowerBound := t.StoredBytes > tailBytesToRead(t) || t.LeftOutBytes > 0
 	mergeHiddenLineCount(group, moreLines, isLowerBound)
 }
 
@@ -293,7 +295,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 		if earlier := groupsByResult[result]; len(earlier) == maxGroupsPerResult {
 			last := earlier[len(earlier)-1]
 			last.merge(g.groups[key])
-			last.Same = false // its machines no longer have similar output
+			last.SimilarOutput = false // its machines no longer have similar output
 			continue
 		}
 		groupsByResult[result] = append(groupsByResult[result], g.groups[key])

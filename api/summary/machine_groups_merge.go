@@ -121,7 +121,7 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 		first.merge(g.groups[key])
 		if succeeded {
 			// Same says that the machines have the same output. It ignores numbers only if the machines didn't succeed.
-			first.Same = false
+			first.SimilarOutput = false
 		}
 	}
 	g.order = remaining
@@ -134,7 +134,7 @@ func (k machineGroupKey) baseKey() machineGroupKey {
 
 // merge adds the machines of another group to g, and records that g's machines no longer have identical output.
 func (g *machineGroup) merge(other *machineGroup) {
-	g.Identical = false
+	g.IdenticalOutput = false
 	g.Count += other.Count
 	g.Machines = append(g.Machines, other.Machines...)
 	g.messages.Merge(&other.messages)

@@ -13,7 +13,7 @@ import (
 
 // MachineJob is a job that runs on one particular machine.
 type MachineJob struct {
-	Name, Words string // Words is the schedule in English
+	Name, ScheduleText string // ScheduleText is the schedule in English
 	// Next is the job's next start, or 0. IsSkipped is true if the machine will be in maintenance then.
 	Next      api.Time
 	IsSkipped bool
@@ -52,11 +52,11 @@ func (s *Summarizer) JobsOfMachine(
 	lastLines := s.newLastOutputLineReader(ctx)
 	for _, j := range firstN(all, limit) {
 		job := MachineJob{
-			Name:      j.Job.Name,
-			Words:     describeTriggers(j.Job, scheduleOf(j.Job).Description(), !s.hasNoFutureScheduledTime(j)),
-			Next:      nextStarts[j],
-			IsSkipped: nextStarts[j] != 0 && s.windows.forMachineAt(machine, int64(nextStarts[j])) != nil,
-			IsPaused:  j.PausedAt(s.Now.UnixMilli()),
+			Name:         j.Job.Name,
+			ScheduleText: describeTriggers(j.Job, scheduleOf(j.Job).Description(), !s.hasNoFutureScheduledTime(j)),
+			Next:         nextStarts[j],
+			IsSkipped:    nextStarts[j] != 0 && s.windows.forMachineAt(machine, int64(nextStarts[j])) != nil,
+			IsPaused:     j.PausedAt(s.Now.UnixMilli()),
 		}
 		if failsHere[j] {
 			job.FailedRun, job.Message = s.lastFailureOn(j.Job.Name, machine, lastLines)

@@ -80,7 +80,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		if machine.Failed7d > 0 {
 			states = append(states, machineFailed)
 		}
-		if machine.Old {
+		if machine.VersionDiffers {
 			states = append(states, machineOld)
 		}
 		for _, counted := range states {
@@ -92,7 +92,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 
 		// A machine that needs no attention is only listed by name, unless the caller filters by state.
 		hasFailures := machine.Failed7d > 0 || failingJobs[m.Name] > 0
-		isFine := machine.State == machineResponding && !hasFailures && !machine.Old
+		isFine := machine.State == machineResponding && !hasFailures && !machine.VersionDiffers
 		if isFine && state == "" {
 			out.Fine = append(out.Fine, m.Name)
 			return
@@ -141,7 +141,7 @@ func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.Machin
 // machines in the same run succeeded. Machines that don't respond or are rebooting come next, and then the rest.
 func machineSortKey(m *api.MachineSummary) int {
 	switch {
-	case m.Failures != nil && m.Failures.Alone > 0: // Alone counts the runs that succeeded on most other machines
+	case m.Failures != nil && m.Failures.FailedAlone > 0: // Alone counts the runs that succeeded on most other machines
 		return m.Failures.Rank
 	case isMachineDown(m) || m.Rebooting != nil:
 		return math.MaxInt - 1
@@ -159,19 +159,19 @@ func (s *Summarizer) summarizeMachine(
 	m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking, rebooting *api.Rebooting,
 ) api.MachineSummary {
 	out := api.MachineSummary{
-		Name:    m.Name,
-		State:   machineStateFromResults(m.Results),
-		Heard:   api.Time(m.Heard),
-		Version: m.Version,
-		Old:     m.Version != "" && m.Version != nodeVersion,
-		Last:    []api.MachineRun{},
+		Name:           m.Name,
+		State:          machineStateFromResults(m.Results),
+		LastContact:    api.Time(m.LastReportMillis),
+		Version:        m.WrapperVersion,
+		VersionDiffers: m.WrapperVersion != "" && m.WrapperVersion != nodeVersion,
+		Last:           []api.MachineRun{},
 	}
 
 	// If the ranking doesn't cover the whole week, the machine's own list of failures may reach further back. That list
 	// has the failures of all jobs, so it is of no use for a single group.
 	if ranking.cutAt != 0 && ranking.group == "" {
 		for _, result := range m.Failed {
-			if result.At >= s.Now.Add(-week).UnixMilli() {
+			if result.EndMillis >= s.Now.Add(-week).UnixMilli() {
 				out.Failed7d++
 			}
 		}
@@ -217,9 +217,9 @@ func machineStateFromResults(results []index.MachineResult) string {
 func recentResults(m *index.Machine) []api.Start {
 	out := make([]api.Start, len(m.Results))
 	for i, r := range m.Results {
-		out[i] = api.Start{At: api.Time(r.Began), State: r.State.String()}
-		if ended := r.At; ended != 0 {
-			out[i].Millis = ended - r.Began
+		out[i] = api.Start{At: api.Time(r.StartMillis), State: r.State.String()}
+		if ended := r.EndMillis; ended != 0 {
+			out[i].Millis = ended - r.StartMillis
 		}
 	}
 	return out
@@ -251,7 +251,9 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 		if !ok {
 			continue
 		}
-		entry := api.MachineRun{Run: run.ID, Job: run.Job, State: result.State.String(), At: api.Time(result.Began)}
+		entry := api.MachineRun{
+			Run: run.ID, Job: run.Job, State: result.State.String(), At: api.Time(result.StartMillis),
+		}
 		if t, ok := s.View.FindTarget(result.Run, name); ok {
 			entry.Line = lastLines.messageOf(&t)
 		}
@@ -282,8 +284,8 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	}
 
 	// countsAgainstMachine excuses a machine that was left out, because its run was stopped before the command started
-	// there. Unless IgnoreLeftOut is set, count such a machine as failed too.
-	if !s.IgnoreLeftOut {
+	// there. Unless IgnoreUnstartedTargets is set, count such a machine as failed too.
+	if !s.IgnoreUnstartedTargets {
 		ranker.shouldCount = func(t *model.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
 	if s.RankingTimeout > 0 {

@@ -71,7 +71,7 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 	}
 
 	// Never means that the job has no future scheduled time. Check a start right now, and report it without a time.
-	if job.Never {
+	if job.NeverDue {
 		if start := startAt(api.TimeOf(s.Now)); start.InMaintenance > 0 {
 			start.At = 0
 			starts = append(starts, start)
@@ -138,7 +138,7 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 	if cachedCount, ok := cached.(int); ok {
 		return cachedCount, total
 	}
-	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ model.TargetState) bool {
+	s.View.TargetStates(r.Num, func(_ uint32, machine string, _ model.TargetState) bool {
 		if s.isMachineInWindows(active, machine) {
 			count++
 		}

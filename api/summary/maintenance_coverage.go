@@ -50,7 +50,7 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []model.Wi
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
 
 	// A covered run is either still queued and will not start (Waiting), or keeps going (Runs).
-	for r := range s.View.Unfinished {
+	for r := range s.View.UnfinishedRuns {
 		if !cov.coversRun(r) {
 			continue
 		}
@@ -162,7 +162,7 @@ func (c *maintenanceCoverage) preventsRunStart(r *model.Run) bool {
 	if c.scope() == model.ScopeMachine {
 		return false // windows for individual machines never stop a whole run
 	}
-	isStillQueued := r.StartedMillis == 0 && c.summarizer.View.WaitsFor(r.Num) != ""
+	isStillQueued := r.StartedMillis == 0 && c.summarizer.View.WaitReason(r.Num) != ""
 	return isStillQueued
 }
 
@@ -229,7 +229,7 @@ func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun stri
 		}
 
 		text := fmt.Sprintf("no %s is named %s", noun, w.Name)
-		if w.Pattern {
+		if w.IsPattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
 		} else if suggestion := suggest.FormatDidYouMean(suggest.Similar(w.Name, sortedNames)); suggestion != "" {
 			text += "; " + suggestion
@@ -246,7 +246,7 @@ func forEachNameInWindow(w *model.Window, sortedNames []string, onMatch func(str
 	if found {
 		onMatch(w.Name)
 	}
-	if w.Pattern {
+	if w.IsPattern {
 		for _, name := range sortedNames {
 			if model.MatchPattern(w.Name, name) {
 				found = true

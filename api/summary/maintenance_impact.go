@@ -64,7 +64,7 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []model.Wind
 	}
 
 	// Count the runs that will still be going on when the windows begin. That is only known if they begin now.
-	for r := range s.View.Unfinished {
+	for r := range s.View.UnfinishedRuns {
 		if !beginsLater && cov.allowsRunToContinue(r) {
 			out.Running++
 			if s.stopsRollout(r, windows) {

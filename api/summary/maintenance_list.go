@@ -47,7 +47,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	}
 
 	// Count the runs that are still going on inside each active window.
-	for r := range s.View.Unfinished {
+	for r := range s.View.UnfinishedRuns {
 		for _, l := range listed {
 			if l.detail.Active && l.coverage.allowsRunToContinue(r) {
 				l.detail.Running++
@@ -98,7 +98,7 @@ func (s *Summarizer) coveragePerMaintenanceWindow(
 			// Use only the names in the run history. Asking Salt on every call would be too expensive.
 			fleet = s.MachineNames(ctx)
 		}
-		if windows[i].Pattern { // the name contains wildcards
+		if windows[i].IsPattern { // the name contains wildcards
 			forEachNameInWindow(&windows[i], fleet, out[i].machines.add)
 		} else {
 			out[i].machines.add(windows[i].Name)

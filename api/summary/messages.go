@@ -74,8 +74,8 @@ func (s *Summarizer) groupLastOutputLines(
 	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour)) // a search without a time limit gets an hour
 	// By default, visit only runs with a failed machine. search.Unsuccessful also needs the runs that have none.
 	visited := search.RunQuery
-	if search.Outcome == nil && !search.Unsuccessful {
-		visited.Outcome = model.TargetState.IsUnsuccessful
+	if search.TargetState == nil && !search.Unsuccessful {
+		visited.TargetState = model.TargetState.IsUnsuccessful
 	}
 
 	// The reader gets extra time, so that it can finish a run after the deadline.
@@ -99,7 +99,7 @@ func (s *Summarizer) groupLastOutputLines(
 
 	// Walk the history in batches, newest run first. The next batch begins below the run number in before, which
 	// becomes 0 at the end of the history.
-	before := search.Before
+	before := search.BeforeRun
 	for {
 		before = visited.walkOneBatch(s.View, before, visitRun)
 		s.service.searchLimiter.letOtherSearchesRun()
@@ -118,9 +118,9 @@ func (s *Summarizer) groupLastOutputLines(
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *model.Run) (err error) {
 	var runGroups runLineGroups // the run's lines, which addRun merges into g
 	var anySelected, anyOutputMissing bool
-	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
+	lastLines.view.TargetStates(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		// Without a filter on outcomes, only failed machines are selected.
-		isSelected := q.MatchesMachine(machine, state) && (q.Outcome != nil || isMachineFailure(r, state))
+		isSelected := q.MatchesMachine(machine, state) && (q.TargetState != nil || isMachineFailure(r, state))
 		if !isSelected {
 			return true
 		}
@@ -175,7 +175,7 @@ func (g *outputLineGrouper) addLastLineOfMachine(
 // hasLostAllOutput reports whether a machine printed output, but none of it is stored.
 func hasLostAllOutput(t *model.Target) bool {
 	// The run's OutputDropped flag is not enough, because restores before Rules5 didn't set it.
-	return t.Stored == 0 && t.LeftOut > 0 // both count bytes of output
+	return t.StoredBytes == 0 && t.LeftOutBytes > 0 // both count bytes of output
 }
 
 // runEndReasonAsFoundLine returns a search result line that says why the run ended, such as "killed by alice". Use it

@@ -85,7 +85,7 @@ func testMessageNamingAFailedMachineIsOneProblemAcrossJobs(t *testing.T) {
 		addRunPrinting(n, job, time.Hour, line, machine)
 	}
 	overview, err := newSearchSummarizer(t, n).Overview(t.Context(), "", time.Time{})
-	if p := overview.Triage.Problems; err != nil || len(p) != 1 || p[0].Line != line || p[0].Saying != 2 {
+	if p := overview.Triage.Problems; err != nil || len(p) != 1 || p[0].Line != line || p[0].JobsWithLine != 2 {
 		t.Errorf("problems = %+v, %v, want one for both jobs", p, err)
 	}
 }

@@ -81,7 +81,7 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	}
 
 	// Unfinished runs match by the name of their job.
-	s.View.Unfinished(func(r *model.Run) bool {
+	s.View.UnfinishedRuns(func(r *model.Run) bool {
 		if !words.Match(r.Job) {
 			return true
 		}

@@ -62,7 +62,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	out.Machine = successTarget.Machine
 	out.Started = api.Time(index.RunStartMillis(successRun))
 	// Tell the user if only the end of either output was compared.
-	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
+	out.Cut = target.StoredBytes > uint64(len(output)) || successTarget.StoredBytes > uint64(len(successOutput))
 
 	// Keep the first occurrence of each line that the successful run didn't print. Blank lines are never new.
 	seen := map[string]bool{"": true}
@@ -83,7 +83,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 // normalizedLines yields each complete line at the end of a machine's output, together with a normalized copy. In the
 // copy, placeholders replace numbers, IDs, times and the machine's name.
 func normalizedLines(tail []byte, t *model.Target) iter.Seq2[string, string] {
-	text := failure.TrimPartialFirstLine(tail, t.Stored)
+	text := failure.TrimPartialFirstLine(tail, t.StoredBytes)
 	return func(yield func(line, normalized string) bool) {
 		var parsed failure.ParsedLine
 		for line := range strings.Lines(text) {

@@ -48,7 +48,7 @@ func (s *Summarizer) NextScheduledStart() (job string, at *api.Time) {
 func (s *Summarizer) nextUnskippedStart(j *model.JobStatus, usual time.Duration) api.Time {
 	// A run in progress blocks the next starts until its expected end.
 	afterUnix := s.Now.Unix()
-	isBusy := isUnfinishedRunOnAllMachines(j.LastRun) && j.Active > 0
+	isBusy := isUnfinishedRunOnAllMachines(j.LastRun) && j.ActiveRuns > 0
 	if isBusy && !j.Job.MayOverlap() && usual > 0 {
 		expectedEndMillis := index.RunStartMillis(j.LastRun) + usual.Milliseconds()
 		afterUnix = max(afterUnix, expectedEndMillis/1000)

@@ -22,8 +22,8 @@ type View interface {
 	Settings() *model.Settings
 	// Revision returns the active revision of the configuration.
 	Revision() *model.Revision
-	// History returns the most recent revisions of the configuration, newest last.
-	History() []model.PastRevision
+	// Revisions returns the most recent revisions of the configuration, newest last.
+	Revisions() []model.RevisionSummary
 
 	Job(name string) (model.JobStatus, bool)
 	// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
@@ -45,18 +45,19 @@ type View interface {
 	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, yield also gets that
 	// machine's state in the run.
 	FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool)
-	// Outcomes calls yield with the position, name and state of each machine in a run. It is much faster than
+	// TargetStates calls yield with the position, name and state of each machine in a run. It is much faster than
 	// TargetsOf, which decodes all details.
-	Outcomes(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
-	// FindOutcomes calls yield with the name of each machine in the given run whose state passes the wanted filter.
-	FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(machine string))
-	// HistoryFrom returns when the job's stored history begins, in Unix milliseconds, or 0 if no runs are stored. If
-	// job is empty, the result is for all jobs.
-	HistoryFrom(job string) int64
+	TargetStates(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
+	// FindMachinesByState calls yield with the name of each machine in the given run whose state passes the wanted
+	// filter.
+	FindMachinesByState(run uint64, wanted func(model.TargetState) bool, yield func(machine string))
+	// HistoryStartMillis returns when the job's stored history begins, in Unix milliseconds, or 0 if no runs are
+	// stored. If job is empty, the result is for all jobs.
+	HistoryStartMillis(job string) int64
 	// HasDeletedRuns reports whether any run has ever left the history.
 	HasDeletedRuns() bool
-	// Unfinished calls yield for each unfinished run, oldest first.
-	Unfinished(yield func(*model.Run) bool)
+	// UnfinishedRuns calls yield for each unfinished run, oldest first.
+	UnfinishedRuns(yield func(*model.Run) bool)
 	FindTarget(run uint64, machine string) (model.Target, bool)
 	// TargetsOf calls yield with the details of each machine in a run. The from argument is the position of the first
 	// machine to visit.
@@ -71,13 +72,14 @@ type View interface {
 	LastSkips(job string, sinceUnix int64, minCount int) []model.Skip
 	// Resources returns each shared resource, along with the runs that hold its slots or are waiting for one.
 	Resources() []model.ResourceUse
-	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
-	WaitsFor(run uint64) string
-	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
-	Held(run uint64) *model.Run
-	// Retries returns the numbers of up to limit runs that are due for a retry at nowMillis, earliest first. next is
+	// WaitReason describes what prevents the machines of a run from starting. It returns an empty string if nothing
+	// does.
+	WaitReason(run uint64) string
+	// BlockingRun returns the earlier run that the given run is waiting for, or nil if it is not waiting.
+	BlockingRun(run uint64) *model.Run
+	// DueRetries returns the numbers of up to limit runs that are due for a retry at nowMillis, earliest first. next is
 	// when the earliest remaining retry is due, or 0 if there is none.
-	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+	DueRetries(nowMillis int64, limit int) (due []uint64, next int64)
 	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
 	// become a run.
 	PlannedStart(id string) (model.PlannedStart, bool)
@@ -89,9 +91,9 @@ type View interface {
 	ScanPlannedStarts(afterMillis int64, afterID string, yield func(model.PlannedStart) bool)
 	// HasIdempotencyKey reports whether an earlier request to start a job used the given key.
 	HasIdempotencyKey(key string) bool
-	// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late.
+	// CatchUpMachines returns the machines that missed the given scheduled run and may still run the job late.
 	// untilMillis is the deadline for doing so, in Unix milliseconds, or 0 if no late run is possible.
-	AwaitedMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64)
+	CatchUpMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64)
 	// CatchUpEndText returns the reason why a job is no longer waiting for unreachable machines. A job can wait for
 	// machines that missed the given run, so that they can run it late. The result is "" if the job is still waiting or
 	// never waited.
@@ -99,17 +101,17 @@ type View interface {
 	// Windows returns the maintenance windows and pauses, including those that ended recently.
 	Windows() []model.Window
 
-	// Readers returns the progress of each destination that the cluster's events are delivered to, such as a
+	// FeedReaders returns the progress of each destination that the cluster's events are delivered to, such as a
 	// notification channel.
-	Readers() []model.FeedReader
+	FeedReaders() []model.FeedReader
 	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
 	Alerts(yield func(model.JobAlert) bool)
-	// Told returns the recent events that users are notified about, such as the start or end of an alert. The newest
-	// event is last. Some of the notifications may not have been delivered yet.
-	Told() []model.Event
-	// DroppedEarly returns how many runs were deleted early, to keep the history within the size limits history_targets
-	// and output_total.
-	DroppedEarly() uint64
+	// RecentAlertEvents returns the recent events that users are notified about, such as the start or end of an alert.
+	// The newest event is last. Some of the notifications may not have been delivered yet.
+	RecentAlertEvents() []model.Event
+	// RunsDeletedEarly returns how many runs were deleted early, to keep the history within the size limits
+	// history_targets and output_total.
+	RunsDeletedEarly() uint64
 
 	// Token returns the token whose secret has the given hash, even if it is revoked or expired.
 	Token(hash model.Digest) (model.Token, bool)
@@ -132,27 +134,27 @@ type Node interface {
 	Read(ctx context.Context, stale bool) (View, error)
 	// Output opens the stored output of one machine in a run.
 	Output(ctx context.Context, ref model.TargetRef) (Output, error)
-	// Scan searches all command output that this node stores. It returns how many output files were too damaged to
-	// read.
-	Scan(ctx context.Context, s *grep.ScanRequest) (unreadable int, err error)
+	// ScanOutput searches all command output that this node stores. It returns how many output files were too damaged
+	// to read.
+	ScanOutput(ctx context.Context, s *grep.ScanRequest) (unreadable int, err error)
 	// Events returns the change feed, the cluster's ordered stream of events.
 	Events() Feed
-	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only for
-	// display, and must not be used to make decisions.
-	Contact() LeaderContact
+	// LastLeaderContact returns this node's name and what it knows about the leader, without blocking. The result is
+	// only for display, and must not be used to make decisions.
+	LastLeaderContact() LeaderContact
 	// Status returns the node's status without blocking.
 	Status(ctx context.Context) NodeStatus
-	// Source returns where a job is defined in this node's configuration files, such as "file.yaml:12". It returns ""
-	// if those files don't contain the definition with the given digest.
-	Source(job string, definition model.Digest) string
+	// JobSource returns where a job is defined in this node's configuration files, such as "file.yaml:12". It returns
+	// "" if those files don't contain the definition with the given digest.
+	JobSource(job string, definition model.Digest) string
 }
 
 // LeaderContact describes a node's last contact with a leader.
 type LeaderContact struct {
-	Name, Leader string        // names of the node and the leader; Leader is empty if unknown
-	Age          time.Duration // time since the last contact with a leader
-	Known        bool          // true if there has been any contact with a leader
-	Working      bool          // true if the node is a working cluster member; see NodeStatus.Forming
+	NodeName, Leader string        // names of the node and the leader; Leader is empty if unknown
+	Age              time.Duration // time since the last contact with a leader
+	HadContact       bool          // true if there has been any contact with a leader
+	IsMember         bool          // true if the node is a working cluster member; see NodeStatus.NotMemberReason
 }
 
 // Feed is one node's copy of the change feed, the cluster's ordered stream of events.
@@ -162,9 +164,9 @@ type Feed interface {
 	Events(firstSeq uint64, yield func(model.Event) bool) error
 	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
-	// Moved returns a channel for waiting on new events. The channel is closed the next time that events may have been
-	// added.
-	Moved() <-chan struct{}
+	// Changed returns a channel for waiting on new events. The channel is closed the next time that events may have
+	// been added.
+	Changed() <-chan struct{}
 }
 
 // Output is the stored output of one machine in a run. It can grow until its Final method returns true.
@@ -178,9 +180,9 @@ type Output interface {
 	// Final reports whether the output is complete, which it normally is once the machine has a result. A machine that
 	// was only assumed to be lost is the exception, because it may reconnect and send more output.
 	Final() bool
-	// More returns a channel that is closed when more output is stored or the output becomes final. The channel may
+	// Changed returns a channel that is closed when more output is stored or the output becomes final. The channel may
 	// also be closed for other reasons.
-	More() <-chan struct{}
+	Changed() <-chan struct{}
 }
 
 // NodeStatus is a node's view of itself and its cluster.
@@ -195,12 +197,12 @@ type NodeStatus struct {
 	Applied uint64
 	Started time.Time
 	Members []api.Member
-	// Problems lists the problems in this node's configuration files. If any of them is an error, the last valid
+	// Diagnostics lists the problems in this node's configuration files. If any of them is an error, the last valid
 	// configuration stays active.
-	Problems []model.Problem
-	// UnmergedProblems is like Problems, but repeats a warning for each job that it applies to. It is empty while a
-	// configuration that was pushed through the API overrides the files. It must not be modified.
-	UnmergedProblems []model.Problem
+	Diagnostics []model.Diagnostic `json:"Problems"`
+	// UnmergedDiagnostics is like Diagnostics, but repeats a warning for each job that it applies to. It is empty while
+	// a configuration that was pushed through the API overrides the files. It must not be modified.
+	UnmergedDiagnostics []model.Diagnostic `json:"UnmergedProblems"`
 	// Faults lists what is broken in this process, such as a failing store or a stalled loop. Any fault makes the node
 	// unhealthy.
 	Faults []string
@@ -208,22 +210,22 @@ type NodeStatus struct {
 	ClusterFaults []string
 	// FailedChecks is described in [api.Status].
 	FailedChecks []api.Check
-	// Retention has warnings about history that is being deleted early, or will be.
-	Retention []string
+	// RetentionWarnings has warnings about history that is being deleted early, or will be.
+	RetentionWarnings []string `json:"Retention"`
 	// Overload is a warning that the nodes have too much work, or empty.
 	Overload string
-	// Unready lists reasons why this node should not receive requests yet, in addition to those that the API detects
-	// itself.
-	Unready []string
-	// Forming explains why this node is not a working member of a cluster: it is waiting to join one, or it was
+	// UnreadyReasons lists reasons why this node should not receive requests yet, in addition to those that the API
+	// detects itself.
+	UnreadyReasons []string `json:"Unready"`
+	// NotMemberReason explains why this node is not a working member of a cluster: it is waiting to join one, or it was
 	// removed. It is empty for a working member.
-	Forming string
-	// Launcher describes what is wrong with the launcher, which starts commands through Salt. It is empty if the
+	NotMemberReason string `json:"Forming"`
+	// LauncherFault describes what is wrong with the launcher, which starts commands through Salt. It is empty if the
 	// launcher works.
-	Launcher string
-	Feed     api.FeedInfo
-	// RestoredParts is as in [api.Status].
-	RestoredParts int
+	LauncherFault string `json:"Launcher"`
+	Feed          api.FeedInfo
+	// UploadedBackupParts is as in [api.Status].
+	UploadedBackupParts int `json:"RestoredParts"`
 }
 
 // findTargetsInState filters a run's machines by state, using the wanted function. It calls yield for each match, until
@@ -232,7 +234,7 @@ func findTargetsInState(
 	v View, run uint64, wanted func(model.TargetState) bool, yield func(model.Target) bool,
 ) {
 	var positions []uint32
-	v.Outcomes(run, func(position uint32, _ string, state model.TargetState) bool {
+	v.TargetStates(run, func(position uint32, _ string, state model.TargetState) bool {
 		if wanted(state) {
 			positions = append(positions, position)
 		}

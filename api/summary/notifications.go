@@ -18,7 +18,8 @@ import (
 // records.
 //
 // A notification is abandoned if the receiver rejects it, or if it is still undelivered after a day. In the records and
-// in the API, Refused counts these notifications, Refusal is the latest reason, and NotTold lists what was affected.
+// in the API, Refused counts these notifications, Refusal is the latest reason, and RefusedSeqs lists what was
+// affected.
 
 // notificationDonePredicate reports whether a channel has either delivered or abandoned the notification for an event.
 type notificationDonePredicate func(channel string, e *model.Event) bool
@@ -53,7 +54,7 @@ func (s *Summarizer) Notifications() api.Notifications {
 	}
 	slices.SortStableFunc(out.Alerts, func(a, b api.Alert) int { return int(b.Since - a.Since) })
 
-	notifiedEvents := v.Told() // the latest events that caused a notification, oldest first
+	notifiedEvents := v.RecentAlertEvents() // the latest events that caused a notification, oldest first
 	for _, e := range slices.Backward(notifiedEvents) {
 		out.Recent = append(out.Recent, notificationOfEvent(v, &e, isDone))
 	}
@@ -63,22 +64,22 @@ func (s *Summarizer) Notifications() api.Notifications {
 // notificationOfEvent describes the notification for an event, including the channels that have not received it.
 func notificationOfEvent(v View, e *model.Event, isDone notificationDonePredicate) api.Notification {
 	notification := api.Notification{
-		Time:    api.Time(e.Millis),
-		Over:    e.Type == model.EventAlertEnded,
-		Waiting: []string{},
+		Time:     api.Time(e.Millis),
+		Resolved: e.Type == model.EventAlertEnded,
+		Waiting:  []string{},
 		Alert: api.Alert{
 			Kind:     e.State, // an alert's event carries the kind of alert in State
 			Job:      e.Job,
 			Group:    e.Group,
 			Run:      e.Run,
 			Name:     e.Name,
-			Since:    api.Time(e.Since),
+			Since:    api.Time(e.SinceMillis),
 			Text:     e.Text,
 			Channels: []string{},
 		},
 	}
 	if e.Report != nil {
-		notification.Update = e.Report.Update
+		notification.Update = e.Report.HasOnlyEnded
 		notification.Unsteady = e.Report.Unsteady
 	}
 	// These events are not alerts, so their type serves as the kind.
@@ -99,7 +100,7 @@ func notificationOfEvent(v View, e *model.Event, isDone notificationDonePredicat
 		case !isDone(channel, e):
 			notification.Waiting = append(notification.Waiting, channel)
 		case wasNotificationAbandoned(v, channel, e):
-			notification.NotTold = append(notification.NotTold, channel)
+			notification.NotDeliveredTo = append(notification.NotDeliveredTo, channel)
 		}
 	}
 	return notification
@@ -107,7 +108,7 @@ func notificationOfEvent(v View, e *model.Event, isDone notificationDonePredicat
 
 func newNotificationDonePredicate(v View) notificationDonePredicate {
 	nextEventByReader := map[string]uint64{}
-	for _, r := range v.Readers() {
+	for _, r := range v.FeedReaders() {
 		nextEventByReader[r.Name] = r.Next
 	}
 	return func(channel string, e *model.Event) bool {
@@ -125,17 +126,17 @@ func feedReaderNameForEvent(channel string, e *model.Event) string {
 
 // wasNotificationAbandoned reports whether the notification for an event will never be delivered to the channel.
 func wasNotificationAbandoned(v View, channel string, e *model.Event) bool {
-	return slices.ContainsFunc(v.Readers(), func(r model.FeedReader) bool {
-		return r.Name == feedReaderNameForEvent(channel, e) && r.NotTold.Has(e.Seq)
+	return slices.ContainsFunc(v.FeedReaders(), func(r model.FeedReader) bool {
+		return r.Name == feedReaderNameForEvent(channel, e) && r.RefusedSeqs.Has(e.Seq)
 	})
 }
 
 // failingHeartbeats returns the jobs whose heartbeat URL currently can't be called.
 func failingHeartbeats(v View) (failing []api.Heartbeat) {
-	// One feed reader calls all the heartbeat URLs. Its Problem text lists the failures by job.
-	for _, r := range v.Readers() {
+	// One feed reader calls all the heartbeat URLs. Its StallReason text lists the failures by job.
+	for _, r := range v.FeedReaders() {
 		if r.Name == model.ReaderHeartbeat {
-			problems := model.ParseJobProblems(r.Problem)
+			problems := model.ParseStallReasons(r.StallReason)
 			for _, job := range slices.Sorted(maps.Keys(problems)) {
 				failing = append(failing, api.Heartbeat{Job: job, Problem: problems[job]})
 			}
@@ -174,13 +175,13 @@ func channelExists(v View, name string) bool {
 // channelDeliveryStatus returns the delivery problems and counters of the named notification channel.
 func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	// Combine the channel's two readers. Show the first problem, and the latest reason for abandoning a notification.
-	for _, r := range v.Readers() {
+	for _, r := range v.FeedReaders() {
 		if !model.IsChannelReader(r.Name) || model.ChannelOfReader(r.Name) != name {
 			continue
 		}
 		if out.Problem == "" {
-			out.Problem = r.Problem
-			out.Since = api.Time(r.Since)
+			out.Problem = r.StallReason
+			out.Since = api.Time(r.StalledMillis)
 		}
 		if out.Refused == 0 || api.Time(r.RefusedMillis) > out.RefusedAt {
 			out.Refusal = r.Refusal
@@ -201,7 +202,7 @@ func channelStatus(v View, c *model.Channel, isDone notificationDonePredicate) a
 	out.Kind = c.Kind
 	out.To = settingsview.Destination(c)
 
-	notifiedEvents := v.Told() // oldest first, so the newest delivery ends up in out.Last
+	notifiedEvents := v.RecentAlertEvents() // oldest first, so the newest delivery ends up in out.Last
 	for _, e := range notifiedEvents {
 		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue

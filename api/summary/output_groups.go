@@ -39,7 +39,7 @@ func (s *Summarizer) OutputGroups(ctx context.Context, r *model.Run) ([]*OutputG
 	countBySize := map[uint64]int{}
 	s.View.TargetsOf(r.Num, fromFirstTarget, func(t model.Target) bool {
 		targets = append(targets, t)
-		countBySize[t.Stored]++
+		countBySize[t.StoredBytes]++
 		return true
 	})
 
@@ -47,8 +47,8 @@ func (s *Summarizer) OutputGroups(ctx context.Context, r *model.Run) ([]*OutputG
 	byKey := map[outputGroupKey]*OutputGroup{}
 	buf := make([]byte, 64<<10)
 	for _, t := range targets {
-		key := outputGroupKey{state: t.State, code: t.Code, signal: t.Signal, reason: t.Text, size: t.Stored}
-		if t.Stored > 0 && countBySize[t.Stored] > 1 {
+		key := outputGroupKey{state: t.State, code: t.Code, signal: t.Signal, reason: t.Text, size: t.StoredBytes}
+		if t.StoredBytes > 0 && countBySize[t.StoredBytes] > 1 {
 			var err error
 			if key.digest, err = s.digestOutput(ctx, t.Ref, buf); err != nil {
 				key = outputGroupKey{state: t.State, code: t.Code, signal: t.Signal, reason: t.Text, isUnread: true}

@@ -91,19 +91,22 @@ func (s *Summarizer) findFailingAndRecoveredJobs(jobs []*jobWithHistory) (failin
 	slices.SortStableFunc(failing, func(a, b *jobWithHistory) int {
 		return cmp.Compare(newestProblemMillis(&b.JobStatus), newestProblemMillis(&a.JobStatus))
 	})
-	newestFirst := func(a, b *jobWithHistory) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
+	newestFirst := func(a, b *jobWithHistory) int {
+		return cmp.Compare(b.StatusRun.EndedMillis, a.StatusRun.EndedMillis)
+	}
 	slices.SortStableFunc(recovered, newestFirst)
 	return failing, recovered
 }
 
 // recentlyRecovered reports whether the job's last run succeeded, but the job failed in the last 24 hours.
 func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
-	if j.LastEnd == nil || j.LastEnd.State != model.RunOK || j.LastFail == 0 {
+	if j.StatusRun == nil || j.StatusRun.State != model.RunOK || j.LastUnsuccessfulRun == 0 {
 		return false
 	}
-	// LastFail is the number of the newest unsuccessful run. It doesn't count as a failure if it was retried.
-	r, ok := s.View.Run(j.LastFail)
-	if !ok || !r.FailsJob() || r.TriedAgain() {
+	// LastUnsuccessfulRun is the number of the newest unsuccessful run. It doesn't count as a failure if it was
+	// retried.
+	r, ok := s.View.Run(j.LastUnsuccessfulRun)
+	if !ok || !r.FailsJob() || r.HasRetry() {
 		return false
 	}
 	return r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
@@ -152,7 +155,7 @@ func (s *Summarizer) unfinishedRuns(jobs []*jobWithHistory, group string) (runs 
 	}
 
 	runs = []api.RunSummary{}
-	for r := range s.View.Unfinished {
+	for r := range s.View.UnfinishedRuns {
 		if group != "" && r.Group != group {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 // PageHeaderStatus returns the cluster status for the header of every web page. Its job counts cover the named job
 // group, or all jobs if the name is empty. It works without a leader.
 func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Frame {
-	contact := s.service.Node.Contact()
+	contact := s.service.Node.LastLeaderContact()
 	status := s.service.Node.Status(ctx)
 	frame := api.Frame{
 		Cluster: clusterName(s.View),
@@ -26,14 +26,14 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 		Overload:     status.Overload,
 	}
 	if s.View.Settings().Auth == "none" {
-		frame.Banner = api.Banner
+		frame.Banner = api.AuthOffBanner
 	}
 
 	// Report how long the node has been out of touch with a leader.
 	if s.Stale {
 		frame.AgeMillis = max(contact.Age.Milliseconds(), 1) // 0 would mean that the data is current
 	}
-	if status.Leader == "" && contact.Known { // Known: the node has had contact with a leader before
+	if status.Leader == "" && contact.HadContact { // Known: the node has had contact with a leader before
 		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
 
@@ -92,7 +92,7 @@ func faultTolerance(members []api.Member) (voters, canLose int) {
 	for _, m := range members {
 		if m.Voter {
 			voters++
-			if m.Seen != "gone" && m.Stuck == "" { // Seen is the member's state according to gossip
+			if m.GossipState != "gone" && m.UnfitReason == "" { // Seen is the member's state according to gossip
 				alive++
 			}
 		}

@@ -18,7 +18,7 @@ const (
 // runsAwaitingRetry returns the failed runs that wait for a retry, with the earliest retry first.
 func (s *Summarizer) runsAwaitingRetry() (runs []*model.Run) {
 	const endOfTime = math.MaxInt64 // every retry is due by then
-	nums, _ := s.View.Retries(endOfTime, maxRetriesRead)
+	nums, _ := s.View.DueRetries(endOfTime, maxRetriesRead)
 	for _, num := range nums {
 		if r, ok := s.View.Run(num); ok && r.AwaitsRetry() {
 			runs = append(runs, r)

@@ -160,7 +160,7 @@ func overlapPolicy(j *model.Job) string {
 	if j.AllowOverlap {
 		return "allow"
 	}
-	return cmp.Or(j.Overlap, j.Queue, "skip")
+	return cmp.Or(j.OverlapScope, j.OverlapAction, "skip")
 }
 
 // recordFirstStartTimes updates the job's forecast with one predicted run, and marks the job as due. The forecast keeps

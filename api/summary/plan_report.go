@@ -38,9 +38,9 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 		secondBeforeStart := j.firstStart/1000 - 1 // NextUnix finds only later times
 		_, hasFutureTicks := schedule.NextUnix(secondBeforeStart)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
-			Planned:     j.toAPIUpcomingStart(j.firstStart),
-			Words:       describeTriggers(j.Job, schedule.Description(), hasFutureTicks),
-			UsualMillis: j.history.Expected.Milliseconds(),
+			Planned:       j.toAPIUpcomingStart(j.firstStart),
+			ScheduleWords: describeTriggers(j.Job, schedule.Description(), hasFutureTicks),
+			UsualMillis:   j.history.Expected.Milliseconds(),
 		})
 	}
 }
@@ -93,8 +93,8 @@ func (f *runForecaster) addRunToSpannedHours(laterHours []api.PlanHour, run *pre
 			return
 		}
 		// Still counts all runs that continue into the hour. Earlier lists the first few of them.
-		hour.Still++
-		if hour.Still <= maxPlanEarlier {
+		hour.EarlierCount++
+		if hour.EarlierCount <= maxPlanEarlier {
 			hour.Earlier = append(hour.Earlier, run.toAPI(f.summarizer))
 		}
 	}

@@ -101,7 +101,7 @@ func TestPlanListsFollowersOfPausedJob(t *testing.T) {
 		n.AddJob(name, func(s *model.JobStatus) {
 			s.Job.Schedule.Year = "2020"
 			s.Job.AfterAll = []string{"fine", "export"}
-			s.AfterMissing = missing
+			s.PendingPredecessors = missing
 		})
 	}
 	for _, name := range []string{"export", "poll", "off", "tock"} {
@@ -125,7 +125,7 @@ func TestPlanListsFollowersOfPausedJob(t *testing.T) {
 func TestPlanFindsCollisions(t *testing.T) {
 	n := apitest.New()
 	n.Configure(func(s *model.Settings) {
-		s.Resources = map[string]model.Resource{"oracle": {Most: 3}, "disk": {Most: 1, Each: true}}
+		s.Resources = map[string]model.Resource{"oracle": {Slots: 3}, "disk": {Slots: 1, PerMachine: true}}
 	})
 	uses := func(name string) func(*model.Job) { return func(j *model.Job) { j.Uses = []string{name} } }
 	addDailyJob(n, "a", "10:00", time.Hour, "m1 m2 m3", nil)
@@ -139,7 +139,7 @@ func TestPlanFindsCollisions(t *testing.T) {
 	addDailyJob(n, "alone", "16:00", time.Minute, "x1 x2 x3 x4", uses("oracle"))
 	addDailyJob(n, "d1", "18:00", 10*time.Second, "y1 y2", uses("disk"))
 	addDailyJob(n, "d2", "18:00", 10*time.Second, "y2 y3", uses("disk"))
-	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *model.Job) { j.Queue = model.QueueWait })
+	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *model.Job) { j.OverlapAction = model.QueueWait })
 	var got []string
 	for _, c := range mustPlan(t, n, summary.JobFilter{}).Collisions {
 		got = append(got, fmt.Sprint(c.Kind, c.At.Time().Format(" 15:04 "), c.Jobs, c.Machines, c.Needed, " ",
@@ -174,7 +174,7 @@ func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 
 func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
 	n := apitest.New()
-	n.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Most: 1}} })
+	n.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Slots: 1}} })
 	usesOracle := func(j *model.Job) { j.Uses = []string{"oracle"} }
 	onList := func(machines ...string) func(*model.Job) {
 		return func(j *model.Job) { j.TargetType, j.Targets = "list", machines }
@@ -193,7 +193,7 @@ func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
 		t.Errorf("collisions = %+v, want none", p.Collisions)
 	}
 	for _, hour := range p.Hours {
-		if hour.Still+hour.Skipped != 0 {
+		if hour.EarlierCount+hour.Skipped != 0 {
 			t.Errorf("hour = %+v, want no earlier run and no skipped start", hour)
 		}
 	}

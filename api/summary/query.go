@@ -15,8 +15,8 @@ type RunQuery struct {
 	// ActiveSinceMillis selects the runs that had not ended before this time, whenever they began. A run that waits for
 	// a retry has not ended.
 	ActiveSinceMillis int64
-	// LastAttempts omits the runs that were retried. If UntilMillis is set, only retries before that time count.
-	LastAttempts bool
+	// OmitRetried omits the runs that were retried. If UntilMillis is set, only retries before that time count.
+	OmitRetried bool
 	// Job is the name of a job. If no current or past job has that name, it is treated as a comma-separated list of
 	// names and patterns.
 	Job   string
@@ -26,11 +26,11 @@ type RunQuery struct {
 	Unsuccessful bool
 	// Machines lists names and patterns. At least one of the run's machines must match.
 	Machines []string
-	// Outcome selects the runs in which it returns true for the state of at least one machine. If Machines is set, only
-	// those machines count.
-	Outcome func(model.TargetState) bool
-	Causes  []string // what started the run, such as its schedule or a user; see [model.Run.Cause]
-	Person  string   // the user who started or killed the run
+	// TargetState selects the runs in which it returns true for the state of at least one machine. If Machines is set,
+	// only those machines count.
+	TargetState func(model.TargetState) bool
+	Causes      []string // what started the run, such as its schedule or a user; see [model.Run.Cause]
+	Person      string   // the user who started or killed the run
 
 	// base holds further conditions that only this package sets, such as a lowest run number.
 	base model.RunFilter
@@ -66,7 +66,7 @@ func (q *RunQuery) Walk(
 ) (next uint64) {
 	// The view applies m.filter. The matcher checks the rest of the query, and adds the cost of each run to m.work.
 	m := q.newMatcher(v)
-	m.filter.Before = beforeNum
+	m.filter.BeforeNum = beforeNum
 	v.FindRuns(m.filter, func(r *model.Run, t *model.Target) bool {
 		resumeWithThisRun := r.Num + 1 // beforeNum is exclusive
 		if budget > 0 && m.work >= budget*runReadCost {
@@ -88,12 +88,12 @@ func (q *RunQuery) Walk(
 // MatchesRun reports whether r matches the query.
 func (q *RunQuery) MatchesRun(v View, r *model.Run) bool {
 	m := q.newMatcher(v)
-	return m.filter.Passes(r) && m.matchesRemainingConditions(r, nil)
+	return m.filter.Matches(r) && m.matchesRemainingConditions(r, nil)
 }
 
 // MatchesMachine reports whether a machine's name matches q.Machines and its state matches q.Outcome.
 func (q *RunQuery) MatchesMachine(machine string, state model.TargetState) bool {
-	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
+	return (q.TargetState == nil || q.TargetState(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
 // findNewestRun returns the newest run that matches f, or nil if there is none. It ignores f.Before.
@@ -102,9 +102,9 @@ func findNewestRun(v View, f model.RunFilter) *model.Run {
 }
 
 // newestRunBeforeNumber returns the newest run that matches the filter and has a number below beforeNum, or nil if
-// there is none. If beforeNum is 0, any number matches. The filter's own Before field is ignored.
+// there is none. If beforeNum is 0, any number matches. The filter's own BeforeNum field is ignored.
 func newestRunBeforeNumber(v View, f model.RunFilter, beforeNum uint64) (found *model.Run) {
-	f.Before = beforeNum
+	f.BeforeNum = beforeNum
 	v.FindRuns(f, func(r *model.Run, _ *model.Target) bool {
 		found = r
 		return false

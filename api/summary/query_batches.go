@@ -34,7 +34,7 @@ func (q RunQuery) walkWithDeadline(
 		if newest.Num > runsPerWalkStep {
 			lowest = newest.Num - runsPerWalkStep
 		}
-		q.base.Lowest = lowest
+		q.base.MinNum = lowest
 
 		stopped := false
 		next = q.Walk(v, newest.Num+1, batchBudget, func(r *model.Run, t *model.Target) bool {

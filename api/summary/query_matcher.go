@@ -28,7 +28,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m.filter.Causes = q.Causes
 	m.filter.Person = q.Person
 	m.filter.Machine = q.singleMachine()
-	m.filter.NotAllOK = q.matchesOnlyUnsuccessfulResults()
+	m.filter.HasUnsuccessful = q.matchesOnlyUnsuccessfulResults()
 
 	m.filter.State = q.State
 	if q.Unsuccessful {
@@ -48,14 +48,14 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	return m
 }
 
-// matchesOnlyUnsuccessfulResults reports whether the query's Outcome filter accepts only unsuccessful results. Such a
-// query can skip the runs that succeeded on all machines.
+// matchesOnlyUnsuccessfulResults reports whether the query's TargetState filter accepts only unsuccessful results. Such
+// a query can skip the runs that succeeded on all machines.
 func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
-	if q.Outcome == nil {
+	if q.TargetState == nil {
 		return false
 	}
 	for _, state := range model.TargetStates() {
-		if q.Outcome(state) && !state.IsUnsuccessful() {
+		if q.TargetState(state) && !state.IsUnsuccessful() {
 			return false
 		}
 	}
@@ -90,7 +90,7 @@ func newJobListPredicate(list string) func(job string) bool {
 }
 
 // matchesRemainingConditions finishes matching a run that has already passed m.filter. It checks the query's other
-// conditions, such as Machines and Outcome.
+// conditions, such as Machines and TargetState.
 //
 // t may be nil. If the query names a single machine, pass that machine's state as t to save a lookup.
 func (m *runMatcher) matchesRemainingConditions(r *model.Run, t *model.Target) bool {
@@ -106,9 +106,9 @@ func (m *runMatcher) matchesRemainingConditions(r *model.Run, t *model.Target) b
 		return false
 	case m.Unsuccessful && (!r.Class().IsUnsuccessful() || awaitsRetry(m.view, r)):
 		return false
-	case m.LastAttempts && m.wasRetriedInPeriod(r):
+	case m.OmitRetried && m.wasRetriedInPeriod(r):
 		return false
-	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
+	case m.TargetState != nil && !hasMachineInState(r, m.TargetState):
 		return false
 	case t != nil:
 		return m.MatchesMachine(t.Machine, t.State)
@@ -119,9 +119,9 @@ func (m *runMatcher) matchesRemainingConditions(r *model.Run, t *model.Target) b
 	}
 }
 
-// hasMatchingMachine reports whether one of r's machines matches both the Machines and the Outcome of the query.
+// hasMatchingMachine reports whether one of r's machines matches both the Machines and the TargetState of the query.
 func (m *runMatcher) hasMatchingMachine(r *model.Run) (found bool) {
-	m.view.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+	m.view.TargetStates(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 		m.work += len(m.Machines)
 		found = m.MatchesMachine(machine, state)
 		return !found

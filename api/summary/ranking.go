@@ -47,7 +47,8 @@ type machineFailureRanker struct {
 	// shouldCount reports whether a failure counts against its machine. It may return false only for the state
 	// NotStarted, because findFailedMachines doesn't call it for runs without that state.
 	shouldCount func(*model.Target) bool
-	// cache is optional. It must be nil if the query has an Outcome condition, because it holds all kinds of failures.
+	// cache is optional. It must be nil if the query has an TargetState condition, because it holds all kinds of
+	// failures.
 	cache *failedMachineCache
 	// deadline is the time after which the ranking stops at the first large run that is not in the cache. The zero time
 	// means no deadline. A deadline requires a cache.
@@ -58,8 +59,8 @@ type machineFailureRanker struct {
 // runs out of time or exceeds m.budget, it ignores the older runs and sets CutAt in the ranking.
 func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	failedRuns := q
-	failedRuns.Outcome = func(s model.TargetState) bool {
-		return s.IsUnsuccessful() && (q.Outcome == nil || q.Outcome(s))
+	failedRuns.TargetState = func(s model.TargetState) bool {
+		return s.IsUnsuccessful() && (q.TargetState == nil || q.TargetState(s))
 	}
 	if q.singleMachine() == "" {
 		failedRuns.Machines = nil // countFailedMachines matches the patterns, against the failed machines only
@@ -75,7 +76,7 @@ func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 		workLeft -= workPerRun + r.Counts.Total()
 		counter.beginRun(r)
 		if onlyTarget == nil {
-			isFailure := func(s model.TargetState) bool { return failedRuns.Outcome(s) && isMachineFailure(r, s) }
+			isFailure := func(s model.TargetState) bool { return failedRuns.TargetState(s) && isMachineFailure(r, s) }
 			workLeft -= m.countFailedMachines(&counter, r, isFailure, q.Machines)
 		} else if m.shouldCount(onlyTarget) && isMachineFailure(r, onlyTarget.State) {
 			counter.addFailure(onlyTarget.Machine)
@@ -143,7 +144,7 @@ func (m machineFailureRanker) findFailedMachines(
 
 	// In other runs, the names are enough.
 	if m.cache == nil || !shouldCacheFailedMachines(r) {
-		m.view.FindOutcomes(r.Num, isFailure, yield)
+		m.view.FindMachinesByState(r.Num, isFailure, yield)
 		return
 	}
 	for _, name := range loadFailedMachines(m.cache, m.view, r) {

@@ -64,7 +64,7 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork // reading one machine's result costs 1
 	maxRuns := budget / workPerRun
-	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
+	q := RunQuery{SinceMillis: sinceMillis, TargetState: index.IsFailure}
 	q.Walk(view, fromNewestRun, maxRuns, func(r *model.Run, _ *model.Target) bool {
 		if shouldCacheFailedMachines(r) {
 			loadFailedMachines(s.failedMachines, view, r) // fills the cache
@@ -96,7 +96,7 @@ func loadFailedMachines(c *failedMachineCache, view View, r *model.Run) []string
 	}
 	var names []string
 	isFailure := func(s model.TargetState) bool { return isMachineFailure(r, s) }
-	view.FindOutcomes(r.Num, isFailure, func(machine string) { names = append(names, machine) })
+	view.FindMachinesByState(r.Num, isFailure, func(machine string) { names = append(names, machine) })
 	c.Add(key, names)
 	return names
 }

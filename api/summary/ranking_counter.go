@@ -129,7 +129,7 @@ func (c *failureCounter) newRankedMachine(rank int, m *machineFailureCounts) api
 	})
 	for _, j := range m.jobs {
 		if j.isolated > 0 {
-			entry.AloneJobCount++
+			entry.FailedAloneJobCount++
 		}
 		if len(entry.Jobs) < maxRankedJobs {
 			entry.Jobs = append(entry.Jobs, api.JobFailures{
@@ -143,6 +143,6 @@ func (c *failureCounter) newRankedMachine(rank int, m *machineFailureCounts) api
 
 func (c *failureCounter) newFailureCount(failed, isolated int, newestRun int32) api.FailureCount {
 	return api.FailureCount{
-		Failed: failed, Alone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed,
+		Failed: failed, FailedAlone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed,
 	}
 }

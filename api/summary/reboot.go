@@ -40,7 +40,7 @@ func rebootingMachinesOf(r *model.Run) (machines []api.Rebooting) {
 // rebootingMachines returns the machines that any run is rebooting, keyed by name.
 func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 	byName := map[string]*api.Rebooting{}
-	s.View.Unfinished(func(r *model.Run) bool {
+	s.View.UnfinishedRuns(func(r *model.Run) bool {
 		for _, machine := range rebootingMachinesOf(r) {
 			byName[machine.Machine] = &machine
 		}

@@ -18,9 +18,9 @@ import (
 // For example, a deployment with the parameter version=1.2 would downgrade a machine that has since received 1.3. The
 // checks in this file find such cases, so that the user can be warned.
 
-// SelectFailingMachines returns the machines on which a job is failing, for use in a rerun. The result also names the
+// FailingMachinesForRerun returns the machines on which a job is failing, for use in a rerun. The result also names the
 // earlier run that supplies the rerun's parameters.
-func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err error) {
+func FailingMachinesForRerun(v View, job string) (failing api.FailingMachines, err error) {
 	failing.Run, failing.Machines, err = FindFailingMachines(v, job)
 	if err != nil {
 		return api.FailingMachines{}, err
@@ -164,7 +164,7 @@ func findNewerResults(v View, failed *model.Run, machines []string) map[string]*
 		if r.Num <= failed.Num {
 			return false
 		}
-		v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+		v.TargetStates(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 			mayHaveRun := !state.IsSkipped() && state != model.NotStarted && state != model.Unreachable
 			if pending[machine] && mayHaveRun {
 				delete(pending, machine)

@@ -26,7 +26,7 @@ func TestRerunKeepsNumberOfTargets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := summary.SelectFailingMachines(view, "backup")
+		got, err := summary.FailingMachinesForRerun(view, "backup")
 		if err != nil || !slices.Equal(got.Machines, want) {
 			t.Errorf("number_of_targets %d: got %q, %v, want %q", numberOfTargets, got.Machines, err, want)
 		}

@@ -31,9 +31,9 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		return api.RunDetail{}, err
 	}
 
-	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: blockingRunID(s.View, r)}
+	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitReason(r.Num), BlockingRun: blockingRunID(s.View, r)}
 	if j, ok := s.View.Job(r.Job); ok {
-		out.Job = true // the run's job still exists
+		out.JobExists = true // the run's job still exists
 		out.Rerun = s.CheckRerun(r)
 		if !j.Job.MayOverlap() {
 			out.Active = countOtherActiveRuns(&j, r)
@@ -88,11 +88,11 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 // countOtherActiveRuns returns the number of the job's active runs, not counting r.
 func countOtherActiveRuns(j *model.JobStatus, r *model.Run) int {
 	// A finished run is still active while it has machines that were assumed lost but have reconnected (Backs).
-	isActive := !r.State.Final() || r.Backs > 0
+	isActive := !r.State.Final() || r.ReconnectedTargets > 0
 	if isActive {
-		return max(j.Active-1, 0)
+		return max(j.ActiveRuns-1, 0)
 	}
-	return j.Active
+	return j.ActiveRuns
 }
 
 // MachinesInSameGroup returns the machines of a run that ended with the same result and output as the given machine.

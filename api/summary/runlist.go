@@ -23,11 +23,11 @@ func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	page := newRunPage(s.View, search.Limit)
 	deadline := time.Now().Add(search.Budget)
-	end.Before = search.walkWithDeadline(s.View, search.Before, deadline, page.add)
+	end.Before = search.walkWithDeadline(s.View, search.BeforeRun, deadline, page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {
 		newestUnread := newestRunBeforeNumber(s.View, model.RunFilter{}, end.Before)
-		end.Reached = api.Time(newestUnread.ClaimedMillis)
+		end.SearchedBackTo = api.Time(newestUnread.ClaimedMillis)
 	}
 	return page.runs, end
 }

@@ -61,7 +61,7 @@ func (a *saltStateAggregate) markSeveralCauses() {
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *model.Run, t *model.Target, output *grep.MatchedLine,
 ) bool {
-	c.truncated = c.truncated || t.LeftOut > 0
+	c.truncated = c.truncated || t.LeftOutBytes > 0
 	line, ok := saltstate.ParseSummaryLine(string(output.Text))
 	if !ok {
 		return false

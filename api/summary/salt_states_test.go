@@ -30,7 +30,7 @@ func TestSaltStates(t *testing.T) {
 		want   []string
 	}{
 		"all":       {want: []string{renderError, failure, vhost1, vhost2}},
-		"result":    {summary.SaltStateSearch{Results: []string{api.StateFailed}}, []string{failure}},
+		"result":    {summary.SaltStateSearch{Results: []string{api.SaltStateFailed}}, []string{failure}},
 		"text":      {summary.SaltStateSearch{Search: summary.Search{Text: "host-2"}}, []string{vhost2}},
 		"any case":  {summary.SaltStateSearch{Search: summary.Search{Text: "Host-2"}}, []string{vhost2}},
 		"limit":     {summary.SaltStateSearch{Search: summary.Search{Limit: 1}}, []string{renderError}},
@@ -104,10 +104,10 @@ func TestSaltStatesListMachinesWithoutAnswer(t *testing.T) {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, want)
 		}
 	}
-	onlyErrors := []string{api.StateError}
+	onlyErrors := []string{api.SaltStateError}
 	check("all runs", summary.SaltStateSearch{Results: onlyErrors},
 		"[web-3] Rendering SLS 'base:site' failed", rebooted, lost)
-	check("other result", summary.SaltStateSearch{Run: run.ID, Results: []string{api.StateChanged}})
+	check("other result", summary.SaltStateSearch{Run: run.ID, Results: []string{api.SaltStateChanged}})
 	var oneMachine summary.SaltStateSearch
 	oneMachine.Machines = []string{"lo*"}
 	check("one machine", oneMachine, lost)
@@ -122,7 +122,7 @@ func TestSaltStatesReportHistoryStartOnlyAfterDeletion(t *testing.T) {
 			n.SetNewCluster()
 		}
 		n.AddStateRuns()
-		n.AddJob("new", func(s *model.JobStatus) { s.Trimmed = isTrimmed })
+		n.AddJob("new", func(s *model.JobStatus) { s.HistoryTrimmed = isTrimmed })
 		n.AddRun("new", n.Now(), "web-1")
 		var search summary.SaltStateSearch
 		search.Job = "new"

@@ -29,7 +29,7 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 		if r.Num < oldestSearched {
 			return false
 		}
-		if r.Counts.NotAllOK() {
+		if r.Counts.HasUnsuccessful() {
 			mayLackOutput := r.OutputDropped || end.Unreadable > 0 // Unreadable counts damaged output files
 			c.addMissingStateReportsOfRun(s.View, r, mayLackOutput)
 		}
@@ -37,7 +37,7 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 	}
 
 	// Walk the runs newest first, from where the search began. Each batch continues below the run number in cursor.
-	cursor := c.search.Before
+	cursor := c.search.BeforeRun
 	for ctx.Err() == nil {
 		cursor = c.search.walkOneBatch(s.View, cursor, checkRun) // 0 if no runs remain
 		if cursor <= oldestSearched {
@@ -56,7 +56,7 @@ func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *model.Run, m
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
 
 	var errorsOfRun runSaltStates
-	v.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
+	v.TargetStates(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		if !isUnsuccessfulEnd(state) || answered.has(int(position)) || !c.search.MatchesMachine(machine, state) {
 			return true
 		}
@@ -77,7 +77,7 @@ func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *model.Run, m
 // only if the command was unsuccessful and its output contains no results from Salt.
 func endedBeforeSaltAnswered(t *model.Target, mayLackOutput bool) bool {
 	// Presumed means that the machine went silent after it got permission to start.
-	mayHaveStarted := t.StartedMillis != 0 || t.Presumed
+	mayHaveStarted := t.StartedMillis != 0 || t.Assumed
 
 	// If the command exited by itself, Salt's answer may be in output that is now missing.
 	exitedByItself := t.State == model.Failed && t.Code < signalExitCodeBase

@@ -21,11 +21,11 @@ type Search struct {
 	RunQuery
 	Text               string
 	Regexp, IgnoreCase bool
-	// Before selects only runs with lower numbers, and 0 selects all. To continue a search, set it to
+	// BeforeRun selects only runs with lower numbers, and 0 selects all. To continue a search, set it to
 	// [api.SearchEnd.Before].
-	Before uint64
-	Limit  int // maximum number of runs or messages, or 0 for no limit
-	Lines  int // lines to return for each run, at most MaxFoundLines
+	BeforeRun   uint64
+	Limit       int // maximum number of runs or messages, or 0 for no limit
+	LinesPerRun int // lines to return for each run, at most MaxFoundLines
 	// Budget limits how long the search takes. Once it is used up, the search stops as soon as it can be resumed later.
 	// Zero means no limit.
 	Budget time.Duration
@@ -56,7 +56,7 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 }
 
 // StreamSearch is like [Summarizer.Search], but passes each matching run to yield as soon as it is found, newest first.
-// It stops when yield returns false. To resume after a run, set [Search.Before] to yield's second argument.
+// It stops when yield returns false. To resume after a run, set [Search.BeforeRun] to yield's second argument.
 //
 // yield is also called frequently with a nil run, so that the caller can keep its connection alive.
 func (s *Summarizer) StreamSearch(
@@ -67,7 +67,7 @@ func (s *Summarizer) StreamSearch(
 		return api.SearchEnd{}, err
 	}
 
-	maxLines := min(search.Lines, MaxFoundLines)
+	maxLines := min(search.LinesPerRun, MaxFoundLines)
 	scanner := runOutputScanner[runSearchMatches]{
 		limit:           search.Limit,
 		includesReasons: true,
@@ -86,7 +86,7 @@ func (s *Summarizer) StreamSearch(
 func newMatchingLine(
 	r *model.Run, t *model.Target, line *grep.MatchedLine, pattern *grep.Pattern,
 ) api.FoundLine {
-	printedMillis := outputStartMillis(r, t) + line.AtMillis
+	printedMillis := outputStartMillis(r, t) + line.ElapsedMillis
 	return newFoundLine(r, t, printedMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
@@ -119,7 +119,7 @@ type runSearchMatches struct {
 // matchedLineWithSortKey is a matching line with its place in a run's output. Lines are ordered by machine, and then by
 // their position in that machine's output.
 type matchedLineWithSortKey struct {
-	order [3]uint64 // the machine's position in the run, followed by grep.MatchedLine.Order
+	order [3]uint64 // the machine's position in the run, followed by grep.MatchedLine.SortKey
 	*api.FoundLine
 }
 
@@ -130,7 +130,7 @@ func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func
 	m.machines.add(int(line.Ref.Target))
 
 	// Lines arrive in any order, so find this line's place among the stored ones.
-	order := [3]uint64{uint64(line.Ref.Target), line.Order[0], line.Order[1]}
+	order := [3]uint64{uint64(line.Ref.Target), line.SortKey[0], line.SortKey[1]}
 	pos := sort.Search(len(m.firstLines), func(i int) bool {
 		return slices.Compare(m.firstLines[i].order[:], order[:]) > 0
 	})

@@ -47,7 +47,7 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(outputDoneAbove uint64) b
 func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAbove uint64) {
 	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
 	withFailures := s.matcher.filter
-	withFailures.NotAllOK = true
+	withFailures.HasUnsuccessful = true
 	withoutMachines := s.matcher.filter
 	withoutMachines.State = func(state model.RunState) bool {
 		return state == model.RunLaunchFailed || state == model.RunNoTargets
@@ -57,8 +57,8 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAb
 	lowestInBatch := stopAt + 1
 	runs := map[uint64]*model.Run{}
 	for _, filter := range []model.RunFilter{withFailures, withoutMachines} {
-		filter.Before = s.completedFrom
-		filter.Lowest = lowestInBatch
+		filter.BeforeNum = s.completedFrom
+		filter.MinNum = lowestInBatch
 		found := 0
 		s.matcher.view.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
 			runs[r.Num] = new(*r)
@@ -88,7 +88,7 @@ func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *model.Run) {
 		s.searchFailureReason(r, noMachine, r.Text)
 	}
 
-	s.matcher.view.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
+	s.matcher.view.TargetStates(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		if state.IsUnsuccessful() && s.matcher.MatchesMachine(machine, state) {
 			s.matcher.view.TargetsOf(r.Num, position, func(t model.Target) bool {
 				s.searchFailureReason(r, &t, t.Text)
@@ -103,13 +103,13 @@ func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *model.Run) {
 // to the run's search results as if it were the machine's last line of output.
 func (s *runOutputScanner[T]) searchFailureReason(r *model.Run, t *model.Target, reason string) {
 	afterAllOutput := [2]uint64{math.MaxUint64} // a sort key
-	line := grep.MatchedLine{Ref: t.Ref, Order: afterAllOutput, Text: []byte(reason)}
+	line := grep.MatchedLine{Ref: t.Ref, SortKey: afterAllOutput, Text: []byte(reason)}
 	if reason == "" || !s.Match(line.Text) {
 		return
 	}
 	if entry := s.getOrAddPendingRun(r.Num); entry != nil {
-		// The reason is dated at the command's end. AtMillis counts from the command's start.
-		line.AtMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
+		// The reason is dated at the command's end. ElapsedMillis counts from the command's start.
+		line.ElapsedMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
 		s.addLine(entry, t, &line)
 	}
 }

@@ -30,10 +30,10 @@ func TestSaltStatesIgnoreRecordedReasons(t *testing.T) {
 // oneStepScanner reports its progress only at the end, like a node that has all output in one file.
 type oneStepScanner struct{ *apitest.Node }
 
-func (n oneStepScanner) Scan(ctx context.Context, request *grep.ScanRequest) (int, error) {
+func (n oneStepScanner) ScanOutput(ctx context.Context, request *grep.ScanRequest) (int, error) {
 	silent := *request
 	silent.OnProgress = func(uint64) bool { return true }
-	damaged, err := n.Node.Scan(ctx, &silent)
+	damaged, err := n.Node.ScanOutput(ctx, &silent)
 	request.OnProgress(request.MinRun - 1)
 	return damaged, err
 }
@@ -56,7 +56,7 @@ func TestSearchFindsReasonsInSeveralBatches(t *testing.T) {
 	}
 	for _, limit := range []int{runs, 250} {
 		found, err := newSearchSummarizer(t, oneStepScanner{n}).Search(t.Context(),
-			summary.Search{Text: "no answer", Limit: limit, Lines: 1})
+			summary.Search{Text: "no answer", Limit: limit, LinesPerRun: 1})
 		if err != nil || len(found.Items) != limit {
 			t.Fatalf("found %d runs, %v, want %d", len(found.Items), err, limit)
 		}

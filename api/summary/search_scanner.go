@@ -60,7 +60,7 @@ type runOutputScanner[T any] struct {
 
 	// The remaining fields hold the state of a search in progress.
 
-	grep.LineMatcher // matches lines against the search text; the scanner overrides its May method
+	grep.LineMatcher // matches lines against the search text; the scanner overrides its MayMatch method
 
 	limiter  searchLimiter
 	matcher  *runMatcher // matches runs and machines against the query
@@ -109,7 +109,7 @@ func (s *runOutputScanner[T]) scan(
 	s.deadline = scope.deadline
 	s.cancel = cancel
 	s.LineMatcher = pattern
-	pattern.Pause = func() bool { return s.pause() && ctx.Err() == nil }
+	pattern.ShouldContinue = func() bool { return s.pause() && ctx.Err() == nil }
 	s.limiter = summarizer.service.searchLimiter
 	s.matcher = search.newMatcher(summarizer.View)
 	s.rejected = map[uint64]bool{}
@@ -121,7 +121,7 @@ func (s *runOutputScanner[T]) scan(
 	for s.completedFrom > oldest.Num && !s.stopped {
 		s.lowestInScan = oldest.Num
 		s.deferrals = 0
-		unreadableInScan, err := summarizer.service.Node.Scan(scanCtx, &grep.ScanRequest{
+		unreadableInScan, err := summarizer.service.Node.ScanOutput(scanCtx, &grep.ScanRequest{
 			Matcher:    s,
 			MinRun:     s.lowestInScan,
 			MaxRun:     s.completedFrom - 1,
@@ -143,15 +143,15 @@ func (s *runOutputScanner[T]) scan(
 	return end, nil
 }
 
-// May implements [grep.LineMatcher]. It reports whether a block of lines may contain a match. It also pauses from time
-// to time to let other searches run.
-func (s *runOutputScanner[T]) May(lines []byte) bool {
+// MayMatch implements [grep.LineMatcher]. It reports whether a block of lines may contain a match. It also pauses from
+// time to time to let other searches run.
+func (s *runOutputScanner[T]) MayMatch(lines []byte) bool {
 	// All scanned output passes through this method, so it is a good place to take turns with other searches.
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
 		s.pause()
 	}
-	return !s.stopped && s.LineMatcher.May(lines)
+	return !s.stopped && s.LineMatcher.MayMatch(lines)
 }
 
 // pause lets other searches run, and reports whether this one goes on.
@@ -251,7 +251,7 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 
 	run, ok := s.matcher.view.Run(num)
 	var anyMachine *model.Target
-	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, anyMachine) {
+	if !ok || !s.matcher.filter.Matches(run) || !s.matcher.matchesRemainingConditions(run, anyMachine) {
 		s.rejected[num] = true
 		return nil
 	}

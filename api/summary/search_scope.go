@@ -48,7 +48,7 @@ func (s *Summarizer) runSearchWithLimiter(
 	// Only the last page reports where the history begins.
 	isLastPage := end.Before == 0 // Before is the run number at which the next page continues
 	if isLastPage {
-		end.HistoryFrom, end.ShorterJobs = findMissingHistory(s.View, &search.RunQuery)
+		end.HistoryFrom, end.ShorterHistoryJobs = findMissingHistory(s.View, &search.RunQuery)
 		end.NothingDeleted = end.HistoryFrom != 0 && IsHistoryWhole(s.View, &search.RunQuery)
 	}
 	return end, nil
@@ -59,7 +59,7 @@ func (s *Summarizer) runSearchWithLimiter(
 func (s *Search) oldestAndNewestRun(v View) (oldest, newest *model.Run) {
 	// Ignore the search's other conditions. With them, each lookup could read the whole history.
 	filter := s.indexedFilter(v)
-	newest = newestRunBeforeNumber(v, filter, s.Before)
+	newest = newestRunBeforeNumber(v, filter, s.BeforeRun)
 	if newest == nil {
 		return nil, nil
 	}
@@ -86,7 +86,7 @@ func (s *Summarizer) countMissingOutput(
 	var missing api.MissingOutput
 	q := search.RunQuery
 	q.base.OutputDropped = true
-	before := search.Before
+	before := search.BeforeRun
 	for {
 		// The walk goes from newer to older runs. It returns where to continue, or 0 at the end of the history.
 		before = q.walkOneBatch(s.View, before, func(r *model.Run, _ *model.Target) bool {
@@ -125,5 +125,5 @@ func newSearchProgress(v View, beforeNum uint64, oldestInScope *model.Run) api.S
 		return api.SearchEnd{Complete: true}
 	}
 	newestUnread := newestRunBeforeNumber(v, model.RunFilter{}, beforeNum)
-	return api.SearchEnd{Before: beforeNum, Reached: api.Time(newestUnread.ClaimedMillis)}
+	return api.SearchEnd{Before: beforeNum, SearchedBackTo: api.Time(newestUnread.ClaimedMillis)}
 }

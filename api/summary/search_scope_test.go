@@ -32,7 +32,7 @@ func newNodeWithMissingOutput() *apitest.Node {
 func TestSearchCountsMissingOutput(t *testing.T) {
 	n := newNodeWithMissingOutput()
 	summarizer := newSearchSummarizer(t, n)
-	historyFrom := summarizer.View.HistoryFrom("")
+	historyFrom := summarizer.View.HistoryStartMillis("")
 	hoursAgo := func(hours time.Duration) int64 { return n.Now().Add(-hours * time.Hour).UnixMilli() }
 	for name, tc := range map[string]struct {
 		query                summary.RunQuery
@@ -40,7 +40,7 @@ func TestSearchCountsMissingOutput(t *testing.T) {
 		from                 int64
 	}{
 		"all":                {summary.RunQuery{}, 2, 2, historyFrom},
-		"job":                {summary.RunQuery{Job: "dump"}, 1, 0, summarizer.View.HistoryFrom("dump")},
+		"job":                {summary.RunQuery{Job: "dump"}, 1, 0, summarizer.View.HistoryStartMillis("dump")},
 		"job pattern":        {summary.RunQuery{Job: "s*"}, 1, 2, historyFrom},
 		"machine":            {summary.RunQuery{Machines: []string{"db-1"}}, 1, 0, historyFrom},
 		"machine pattern":    {summary.RunQuery{Machines: []string{"web*"}}, 1, 2, historyFrom},
@@ -73,17 +73,17 @@ func TestSearchPagesCountEachMissingRunOnce(t *testing.T) {
 		if err != nil || found.Missing != want || (found.HistoryFrom != 0) != (page == 2) {
 			t.Errorf("page %d ends with %+v, %v; want %+v", page, found.SearchEnd, err, want)
 		}
-		s.Before = found.Before
+		s.BeforeRun = found.Before
 	}
 }
 
 func TestSearchCountsJobsWithShorterHistory(t *testing.T) {
 	n := newNodeWithMissingOutput()
-	n.AddJob("dump", func(s *model.JobStatus) { s.Trimmed = true })
+	n.AddJob("dump", func(s *model.JobStatus) { s.HistoryTrimmed = true })
 	for since, want := range map[time.Duration]int{5 * time.Hour: 1, 3 * time.Hour: 0} {
 		query := summary.RunQuery{SinceMillis: n.Now().Add(-since).UnixMilli()}
 		found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
-		if err != nil || found.ShorterJobs != want {
+		if err != nil || found.ShorterHistoryJobs != want {
 			t.Errorf("since %s: end = %+v, %v, with the wrong ShorterJobs", since, found.SearchEnd, err)
 		}
 	}
@@ -119,13 +119,13 @@ type longHistoryView struct {
 }
 
 func (v *longHistoryView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
-	for num := min(f.Before-1, v.runs); num >= max(f.Lowest, 1); num-- {
+	for num := min(f.BeforeNum-1, v.runs); num >= max(f.MinNum, 1); num-- {
 		r := &model.Run{Num: num, Cause: "tick", ClaimedMillis: int64(num), OutputDropped: true}
-		if f.NotAllOK || f.State != nil && !f.State(r.State) {
+		if f.HasUnsuccessful || f.State != nil && !f.State(r.State) {
 			continue // like the real view, which knows this from its index without reading the run
 		}
 		v.runsRead++
-		if f.Passes(r) && !yield(r, nil) {
+		if f.Matches(r) && !yield(r, nil) {
 			return
 		}
 	}
@@ -136,7 +136,7 @@ type manualNewestView struct{ *longHistoryView }
 
 func (v manualNewestView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
 	manual := &model.Run{Num: v.runs + 1, Cause: model.CauseManual, ClaimedMillis: int64(v.runs + 1)}
-	if !f.Passes(manual) || yield(manual, nil) {
+	if !f.Matches(manual) || yield(manual, nil) {
 		v.longHistoryView.FindRuns(f, yield)
 	}
 }

@@ -93,19 +93,19 @@ func TestMessagesGroupsFailedMachines(t *testing.T) {
 	}
 }
 
-// singleFileNode is a node whose Scan delivers all output oldest first, as a single file with many small runs does.
-// Each run has the given number of lines.
+// singleFileNode is a node whose ScanOutput delivers all output oldest first, as a single file with many small runs
+// does. Each run has the given number of lines.
 type singleFileNode struct {
 	*apitest.Node
 	lines, scans int
 }
 
-func (n *singleFileNode) Scan(_ context.Context, s *grep.ScanRequest) (int, error) {
+func (n *singleFileNode) ScanOutput(_ context.Context, s *grep.ScanRequest) (int, error) {
 	n.scans++
 	for run := s.MinRun; run <= s.MaxRun; run++ {
 		for i := 0; i < n.lines && s.WantsRun(run); i++ {
 			s.OnMatch(grep.MatchedLine{
-				Ref: model.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
+				Ref: model.TargetRef{Run: run}, SortKey: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
 			})
 		}
 	}
@@ -120,7 +120,7 @@ func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 		n.AddRun("j", n.Now().Add(time.Duration(i-runs)*time.Second), "m")
 	}
 	next := uint64(runs)
-	search := summary.Search{Text: "line", Lines: 50}
+	search := summary.Search{Text: "line", LinesPerRun: 50}
 	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), search, func(r *api.FoundRun, _ uint64) bool {
 		if r != nil {
 			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {

@@ -68,5 +68,5 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 // qualifiesForSlowdownCheck reports whether the run succeeded and took at least minSlowdown. A shorter run can't
 // indicate that its job has become slower.
 func qualifiesForSlowdownCheck(r index.RecentRun) bool {
-	return isRunOK(r.State) && r.Took >= minSlowdown.Milliseconds()
+	return isRunOK(r.State) && r.DurationMillis >= minSlowdown.Milliseconds()
 }

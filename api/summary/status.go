@@ -30,34 +30,34 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Cluster: api.ClusterInfo{
 			ID: v.ClusterID(), Leader: node.Leader, Term: node.Term, Members: append([]api.Member{}, node.Members...),
 		},
-		Version:     node.Version,
-		Time:        api.TimeOf(now),
-		Index:       v.Index(),
-		Auth:        settings.Auth,
-		Forming:     node.Forming,
-		Config:      configInfo(v, &node),
-		Jobs:        api.JobsInfo{Total: v.JobCount()},
-		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
-		Feed:        node.Feed,
-		Retention:   node.Retention,
-		Overload:    node.Overload,
-		Readers:     s.feedReaderStatuses(),
-		Channels:    failingChannels(v),
-		NotTold:     channelsWithLostNotifications(v, now),
-		Heartbeats:  failingHeartbeats(v),
-		Maintenance: []api.Window{},
-		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
-		Shadow:      shadowModeStatus(settings),
+		Version:            node.Version,
+		Time:               api.TimeOf(now),
+		Index:              v.Index(),
+		Auth:               settings.Auth,
+		NotMemberReason:    node.NotMemberReason,
+		Config:             configInfo(v, &node),
+		Jobs:               api.JobsInfo{Total: v.JobCount()},
+		Runs:               api.RunsInfo{DroppedEarly: v.RunsDeletedEarly()},
+		Feed:               node.Feed,
+		Retention:          node.RetentionWarnings,
+		Overload:           node.Overload,
+		Readers:            s.feedReaderStatuses(),
+		Channels:           failingChannels(v),
+		ChannelsThatGaveUp: channelsWithLostNotifications(v, now),
+		Heartbeats:         failingHeartbeats(v),
+		Maintenance:        []api.Window{},
+		Faults:             append(append([]string{}, node.Faults...), node.ClusterFaults...),
+		Shadow:             shadowModeStatus(settings),
 	}
 	status.FailedChecks = node.FailedChecks
-	status.RestoredParts = node.RestoredParts
+	status.RestoredParts = node.UploadedBackupParts
 
-	// Forming and Launcher are texts that describe a problem, and are empty if there is none.
-	if node.Forming == "" { // the node is a working member of the cluster
-		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.Launcher}
+	// Forming and LauncherFault are texts that describe a problem, and are empty if there is none.
+	if node.NotMemberReason == "" { // the node is a working member of the cluster
+		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.LauncherFault}
 	}
 	if settings.Auth == "none" {
-		status.Banner = api.Banner
+		status.Banner = api.AuthOffBanner
 	}
 
 	// List the active maintenance windows, and count the paused jobs.
@@ -77,7 +77,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 	}
 	status.Jobs.Paused = len(isPaused)
 
-	for range v.Unfinished {
+	for range v.UnfinishedRuns {
 		status.Runs.Unfinished++
 	}
 	v.Runs(fromNewestRun, func(r *model.Run) bool {
@@ -93,11 +93,13 @@ const maxRevisionsListed = 20
 // Config returns the active configuration, its recent revisions, and the problems in this node's files.
 func (s *Summarizer) Config(ctx context.Context) api.ConfigDetail {
 	node := s.service.Node.Status(ctx)
-	out := api.ConfigDetail{ConfigInfo: configInfo(s.View, &node), Texts: []string{}, History: []api.Revision{}}
-	for _, p := range node.Problems {
-		out.Texts = append(out.Texts, s.service.Show(p))
+	out := api.ConfigDetail{
+		ConfigInfo: configInfo(s.View, &node), DiagnosticTexts: []string{}, History: []api.Revision{},
 	}
-	for _, r := range slices.Backward(s.View.History()) {
+	for _, p := range node.Diagnostics {
+		out.DiagnosticTexts = append(out.DiagnosticTexts, s.service.FormatDiagnostic(p))
+	}
+	for _, r := range slices.Backward(s.View.Revisions()) {
 		if len(out.History) < maxRevisionsListed {
 			out.History = append(out.History, RevisionOf(&r))
 		}
@@ -113,14 +115,14 @@ func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 		Actor:    rev.Actor,
 		Digest:   rev.FilesDigest,
 		Source:   api.SourceOf(rev),
-		Valid:    !slices.ContainsFunc(node.Problems, isErrorLevel),
-		Problems: append([]model.Problem{}, node.Problems...),
+		Valid:    !slices.ContainsFunc(node.Diagnostics, isErrorLevel),
+		Problems: append([]model.Diagnostic{}, node.Diagnostics...),
 	}
 }
 
 // CountConfigErrors returns the number of errors in the node's configuration files.
 func (s *NodeStatus) CountConfigErrors() (count int) {
-	for _, p := range s.Problems {
+	for _, p := range s.Diagnostics {
 		if isErrorLevel(p) {
 			count++
 		}
@@ -128,7 +130,7 @@ func (s *NodeStatus) CountConfigErrors() (count int) {
 	return count
 }
 
-func isErrorLevel(p model.Problem) bool { return p.Level == "error" }
+func isErrorLevel(p model.Diagnostic) bool { return p.Level == "error" }
 
 // shadowModeStatus returns nil unless the cluster is in shadow mode. In that mode, another scheduler starts the jobs,
 // except for those that Saltpeter has taken over.
@@ -136,7 +138,7 @@ func shadowModeStatus(settings *model.Settings) *api.Shadow {
 	if !settings.Shadow {
 		return nil
 	}
-	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOver...)}
+	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOverGroups...)}
 }
 
 // timeOrNull converts t to an API time. The zero time becomes 0, which is encoded as null.

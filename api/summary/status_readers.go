@@ -10,7 +10,7 @@ import (
 func (s *Summarizer) feedReaderStatuses() []api.Reader {
 	out := []api.Reader{}
 	_, feedEnd := s.service.Node.Events().Bounds()
-	for _, r := range s.View.Readers() {
+	for _, r := range s.View.FeedReaders() {
 		// Skip notification channels and heartbeats, because their event backlog means nothing to users.
 		// [Summarizer.Notifications] reports their status.
 		if model.IsChannelReader(r.Name) || r.Name == model.ReaderHeartbeat {
@@ -18,14 +18,14 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 		}
 
 		reader := api.Reader{
-			Name:    r.Name,
-			Next:    r.Next,
-			Moved:   api.Time(r.Millis),
-			Refused: r.Refused,
-			Refusal: r.Refusal,
-			Dropped: r.Dropped,
-			Problem: r.Problem,
-			Since:   api.Time(r.Since),
+			Name:         r.Name,
+			Next:         r.Next,
+			LastProgress: api.Time(r.AdvancedMillis),
+			Refused:      r.Refused,
+			Refusal:      r.Refusal,
+			Dropped:      r.Dropped,
+			Problem:      r.StallReason,
+			Since:        api.Time(r.StalledMillis),
 		}
 		if r.Next < feedEnd {
 			reader.Behind = feedEnd - r.Next

@@ -16,13 +16,13 @@ import (
 type Config struct {
 	Node     Node
 	Launcher TargetMatcher // nil if the node starts no jobs
-	// Touched tracks which runs have changed. If it is nil, all cached summaries are rebuilt after every change.
-	Touched *index.ChangeTracker
-	Now     func() time.Time
-	// Show formats a configuration problem as several lines of text that include the offending line. If it is nil,
-	// [model.Problem.String] is used.
-	Show func(model.Problem) string
-	Log  *slog.Logger
+	// ChangeTracker tracks which runs have changed. If it is nil, all cached summaries are rebuilt after every change.
+	ChangeTracker *index.ChangeTracker
+	Now           func() time.Time
+	// FormatDiagnostic formats a configuration problem as several lines of text that include the offending line. If it
+	// is nil, [model.Diagnostic.String] is used.
+	FormatDiagnostic func(model.Diagnostic) string
+	Log              *slog.Logger
 }
 
 // Service holds the caches that one node uses to build API summaries. It creates a [Summarizer] for each view of the
@@ -45,8 +45,8 @@ const allowStale = true
 
 // New returns a Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	if cfg.Show == nil {
-		cfg.Show = model.Problem.String
+	if cfg.FormatDiagnostic == nil {
+		cfg.FormatDiagnostic = model.Diagnostic.String
 	}
 	return &Service{
 		Config:         cfg,
@@ -54,7 +54,7 @@ func New(cfg Config) *Service {
 		searchLimiter:  newSearchLimiter(),
 		readLimiter:    newReadLimiter(),
 		failedMachines: cache.New[runResultsCacheKey, []string](maxCachedRuns),
-		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
+		index: index.New(cfg.ChangeTracker, func(ctx context.Context) (index.View, error) {
 			return cfg.Node.Read(ctx, allowStale)
 		}),
 	}
@@ -71,9 +71,9 @@ func (s *Service) WithNode(node Node) *Service {
 	return other
 }
 
-// RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. [Config.Touched] must not be
-// nil.
-func (s *Service) RefreshIndex(ctx context.Context) error {
+// RefreshIndexLoop keeps the cached job and machine summaries up to date until ctx is done. [Config.ChangeTracker] must
+// not be nil.
+func (s *Service) RefreshIndexLoop(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.prefetchFailedMachinesLoop(ctx) })
@@ -91,10 +91,10 @@ type Summarizer struct {
 	View    View
 	Now     time.Time
 	Stale   bool // true if no leader has confirmed that the view is current
-	// IgnoreLeftOut affects how [Summarizer.Machines] and [Summarizer.Machine] count failures. If it is set, a machine
-	// does not count as failed when its run was stopped before the command started there. The web pages set it, because
-	// they show which machines are at fault. The API doesn't.
-	IgnoreLeftOut bool
+	// IgnoreUnstartedTargets affects how [Summarizer.Machines] and [Summarizer.Machine] count failures. If it is set, a
+	// machine does not count as failed when its run was stopped before the command started there. The web pages set it,
+	// because they show which machines are at fault. The API doesn't.
+	IgnoreUnstartedTargets bool
 	// IgnoreCase makes [Summarizer.Run] search output in any case of letters, as the web pages do.
 	IgnoreCase bool
 	// RankingTimeout limits how long the same two methods read large runs from disk. This matters soon after a node has

@@ -64,7 +64,7 @@ func (c jobCountsByMainMessage) pointsToSingleMachine(job *failingJobAnalysis) b
 
 // succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine.
 func (s *Summarizer) succeedsOnSomeMachine(j *model.JobStatus) bool {
-	if j.LastEnd.Counts[model.OK] > 0 {
+	if j.StatusRun.Counts[model.OK] > 0 {
 		return true
 	}
 

@@ -87,7 +87,7 @@ func (s *Summarizer) timeline(
 	selectLanes func(all, withProblems []*timelineJobHistory) []*timelineJobHistory,
 ) (api.Timeline, error) {
 	out := api.Timeline{
-		Starts: map[string]int{}, Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{},
+		Starts: map[string]int{}, Lanes: []api.Lane{}, UntroubledJobs: []string{}, Events: []api.TimelineEvent{},
 	}
 	if err := checkPeriodLength(from, to, maxTimelineRange, "36 days"); err != nil {
 		return out, err
@@ -115,14 +115,14 @@ func (s *Summarizer) timeline(
 		case h.lastProblem != 0: // the time of the job's latest problem
 			withProblems = append(withProblems, h)
 		case h.runCount > 0: // the job ran without problems
-			out.Calm = append(out.Calm, h.Job.Name)
+			out.UntroubledJobs = append(out.UntroubledJobs, h.Job.Name)
 		case h.Job.OneOff:
 			// This is the placeholder job for one-off commands. It has no schedule, so it isn't expected to run.
 		default: // the job has not started in the period so far
-			out.Quiet++
+			out.JobsWithoutStart++
 			h.startsLater = s.hasUpcomingStartBetween(h.jobWithHistory, from, to)
 			if h.startsLater {
-				out.Later++
+				out.JobsDueLater++
 			}
 		}
 	}

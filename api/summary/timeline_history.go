@@ -94,7 +94,7 @@ func walkTimelineRuns(v View, filter model.RunFilter, yield func(*model.Run) boo
 		runsRead++
 		if runsRead > maxTimelineRuns {
 			cutAt = api.Time(r.ClaimedMillis)
-			filter.Before = r.Num + 1 // the second walk continues with r
+			filter.BeforeNum = r.Num + 1 // the second walk continues with r
 			return false
 		}
 		return yield(r)

@@ -24,7 +24,7 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 		Running: job.spans.running,
 		Skipped: job.skippedSpans(from, to),
 		Planned: s.upcomingTimelineSpans(job.jobWithHistory, from, to),
-		Off:     s.maintenanceSpans(job.Job, api.TimeOf(from), api.TimeOf(to)),
+		Windows: s.maintenanceSpans(job.Job, api.TimeOf(from), api.TimeOf(to)),
 
 		UsualMillis: job.history.Expected.Milliseconds(),
 	}
@@ -35,7 +35,7 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 	}
 
 	// Encode empty lists as [] rather than null. Killed is left out of the JSON if it is empty.
-	for _, list := range []*[]api.Span{&out.OK, &out.Failed, &out.Skipped, &out.Running, &out.Planned, &out.Off} {
+	for _, list := range []*[]api.Span{&out.OK, &out.Failed, &out.Skipped, &out.Running, &out.Planned, &out.Windows} {
 		if *list == nil {
 			*list = []api.Span{}
 		}

@@ -15,7 +15,7 @@ import (
 // began after a cutoff time, or has spread to many more machines since then. Old failures are only listed. For new
 // ones, triage reads the failure messages and groups the jobs by their probable cause.
 //
-// If lastFailedRun finds a run for a job, that run is the LastEnd field of the embedded model.JobStatus.
+// If lastFailedRun finds a run for a job, that run is the StatusRun field of the embedded model.JobStatus.
 
 // Limits on a triage.
 const (
@@ -84,7 +84,7 @@ func (s *Summarizer) triageFailingJobs(
 	// use up all the time.
 	newFailures = firstN(newFailures, maxNewJobs)
 	slices.SortStableFunc(newFailures, func(a, b *failingJobAnalysis) int {
-		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
+		return cmp.Compare(failedMachineCount(a.StatusRun), failedMachineCount(b.StatusRun))
 	})
 	for _, job := range newFailures {
 		maxMachines := min(maxTriageReadsPerJob, maxTriageReads/len(newFailures))
@@ -114,7 +114,7 @@ func (s *Summarizer) withUnfinishedFailureAsLastEnd(j *jobWithHistory) *jobWithH
 		return true
 	})
 	changed := *j
-	changed.LastEnd = &ended
+	changed.StatusRun = &ended
 	return &changed
 }
 
@@ -134,10 +134,10 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 	// The job was already failing before the cutoff. Check whether it now fails on at least twice as many machines.
 	failedBeforeCutoff := model.RunFilter{Job: j.Job.Name, UntilMillis: cutoffMillis, State: index.IsRunFailure}
 	earlier := findNewestRun(s.View, failedBeforeCutoff)
-	if earlier == nil || earlier.Num >= j.LastEnd.Num {
+	if earlier == nil || earlier.Num >= j.StatusRun.Num {
 		return nil
 	}
-	if failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
+	if failedMachineCount(j.StatusRun) < 2*failedMachineCount(earlier) {
 		return nil
 	}
 
@@ -145,14 +145,14 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 	if len(newMachines) == 0 {
 		return nil
 	}
-	return &failingJobAnalysis{jobWithHistory: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
+	return &failingJobAnalysis{jobWithHistory: j, sinceMillis: j.StatusRun.EndedMillis, newMachines: newMachines}
 }
 
 // findNewlyFailingMachines returns the machines that succeeded in the given earlier run but are failing now.
 func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *model.Run) map[string]bool {
 	wasOK := map[string]bool{}
 	isOK := func(state model.TargetState) bool { return state == model.OK }
-	s.View.FindOutcomes(earlier.Num, isOK, func(machine string) { wasOK[machine] = true })
+	s.View.FindMachinesByState(earlier.Num, isOK, func(machine string) { wasOK[machine] = true })
 
 	newMachines := map[string]bool{}
 	for _, f := range openFailuresOf(s.View, &j.JobStatus) {
@@ -178,20 +178,21 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 		return lastOK.EndedMillis
 	}
 	// The job has not succeeded since the cutoff. Assume that it has failed since its history began.
-	return s.View.HistoryFrom(j.Job.Name)
+	return s.View.HistoryStartMillis(j.Job.Name)
 }
 
 // walkFailureStreak returns the time at which the job's current streak of failures began. That is when the streak's
 // oldest run ended.
 //
 // The search goes backward from j.LastEnd, and stops early once it passes cutoffMillis. It gives up after
-// index.MaxInARow runs, and then sets tooLong.
+// index.MaxStreak runs, and then sets tooLong.
 func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (streakStart int64, tooLong bool) {
-	streakStart = j.LastEnd.EndedMillis
+	streakStart = j.StatusRun.EndedMillis
 	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
-	// The counter JobStatus.Failures can't replace this walk, because it may not match the runs of a restored backup.
-	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *model.Run) bool {
+	// The counter JobStatus.FailureStreak can't replace this walk, because it may not match the runs of a restored
+	// backup.
+	s.View.RunsOfJob(j.Job.Name, j.StatusRun.Num, func(r *model.Run) bool {
 		switch {
 		case r.State == model.RunOK && len(r.Machines) == 0:
 			return false // the job succeeded on all its machines
@@ -210,7 +211,7 @@ func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (s
 			return false
 		}
 		runsRead++
-		tooLong = runsRead >= index.MaxInARow
+		tooLong = runsRead >= index.MaxStreak
 		return !tooLong
 	})
 	return streakStart, tooLong
@@ -240,8 +241,8 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 		return len(job.failures) < maxMachines
 	})
 
-	if len(job.failures) == 0 && job.LastEnd.Text != "" { // the run reached no machine
-		addFailureOfWholeRun(&messages, job.LastEnd.State, job.LastEnd.Text)
+	if len(job.failures) == 0 && job.StatusRun.Text != "" { // the run reached no machine
+		addFailureOfWholeRun(&messages, job.StatusRun.State, job.StatusRun.Text)
 	}
 	job.messages = messages.Causes()
 	job.canceled = cancellations.Causes()

@@ -157,7 +157,7 @@ func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failing
 	if message, jobsWithMessage := mostCommonFailureMessage(jobs, machine); message != nil {
 		problem.Line = message.Text()
 		problem.Similar = !message.AllLinesEqual()
-		problem.Saying = jobsWithMessage
+		problem.JobsWithLine = jobsWithMessage
 	}
 
 	failOnlyOnMachine := machine != anyMachine
@@ -169,7 +169,7 @@ func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failing
 			failOnlyOnMachine = false
 		}
 	}
-	problem.Only = failOnlyOnMachine
+	problem.OnlyOnMachine = failOnlyOnMachine
 	return problem
 }
 
@@ -196,19 +196,19 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	}
 	out.Last = jobSummary.Last
 	out.NotStarted = open.countNotStarted(s.View)
-	isFromOtherRun := func(f model.OpenFailure) bool { return f.Run != job.LastEnd.Num }
+	isFromOtherRun := func(f model.OpenFailure) bool { return f.Run != job.StatusRun.Num }
 	out.FailsElsewhere = slices.ContainsFunc(open, isFromOtherRun)
 
 	// Read is the number of machines whose failure message was read.
 	for _, m := range job.messages {
-		out.Read += m.Count()
+		out.MachinesRead += m.Count()
 	}
 
 	// job.canceled says why some machines never started. That is a consequence of the failure, so it comes last.
 	messages := slices.Concat(job.messages, job.canceled)
 	for _, m := range firstN(messages, maxJobMessages) {
 		line := api.MachineLine{Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count()}
-		if f := open.find(m.Machine); f != nil && f.Run != job.LastEnd.Num {
+		if f := open.find(m.Machine); f != nil && f.Run != job.StatusRun.Num {
 			earlier, _ := s.View.Run(f.Run) // the message was read from it
 			line.Run = earlier.ID
 		}

@@ -37,7 +37,7 @@ func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
 		if w.Scope == model.ScopeMachine {
 			x.machineWindows = append(x.machineWindows, w)
 		}
-		if w.Pattern {
+		if w.IsPattern {
 			x.patterns = append(x.patterns, w)
 		} else {
 			key := maintenanceWindowKey{w.Scope, w.Name}

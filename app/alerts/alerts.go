@@ -27,7 +27,7 @@ const (
 	// checkInterval is how often the leader checks whether to raise or clear alerts.
 	checkInterval = 10 * time.Second
 	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
-	// alert is cleared. That way, restarting a node or Salt master causes no notification.
+	// alert is cleared. That way, restarting a node or SaltFault master causes no notification.
 	debounceDelay = time.Minute
 )
 
@@ -37,21 +37,21 @@ type Watcher struct {
 	Term  uint64 // the Raft term in which this node leads
 	// IsRunning reports whether a target's machine has confirmed to this leader that its command still runs.
 	IsRunning func(model.TargetRef) bool
-	// HasHadSuspect reports whether a run has had to wait because Salt might disagree about one of its machines.
+	// HasHadSuspect reports whether a run has had to wait because SaltFault might disagree about one of its machines.
 	HasHadSuspect func(run uint64) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
-	// Salt returns the reason why no machine can be reached, or "" if some can.
-	Salt func() string
-	Wall func() time.Time // returns the wall-clock time
-	// Retention returns the warnings about history that is deleted early.
-	Retention func() []model.Alert
+	// SaltFault returns the reason why no machine can be reached, or "" if some can.
+	SaltFault func() string
+	Wall      func() time.Time // returns the wall-clock time
+	// RetentionAlerts returns the warnings about history that is deleted early.
+	RetentionAlerts func() []model.Alert
 	// Backlog returns the work that waits on all nodes.
 	Backlog func() backlog.ByJob
-	// Masters returns the status of the Salt masters.
+	// Masters returns the status of the SaltFault masters.
 	Masters func(context.Context) []api.SaltMaster
-	// ProblemSince returns since when this node has seen an alert's cause, even as a follower, or else the zero time.
-	ProblemSince func(model.Alert) time.Time
+	// CauseSince returns since when this node has seen an alert's cause, even as a follower, or else the zero time.
+	CauseSince func(model.Alert) time.Time
 	// RefusesOutput reports whether this node's disk is too full for output, behind which results then wait.
 	RefusesOutput func() bool
 
@@ -199,8 +199,8 @@ func containsAlert(alerts []model.Alert, a model.Alert) bool {
 // firstSeen returns when a problem began that the previous check didn't find. A new leader may have seen it as a
 // follower. Without that, a fault that keeps changing the leader would never last a minute.
 func (w *Watcher) firstSeen(alert model.Alert) time.Time {
-	if isFirstCheck := w.pendingSince == nil; isFirstCheck && w.ProblemSince != nil {
-		return cmp.Or(w.ProblemSince(alert), time.Now())
+	if isFirstCheck := w.pendingSince == nil; isFirstCheck && w.CauseSince != nil {
+		return cmp.Or(w.CauseSince(alert), time.Now())
 	}
 	return time.Now()
 }
@@ -222,7 +222,7 @@ func (w *Watcher) addChannels(view *fsm.View, alert *model.Alert) {
 func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []model.Alert) {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
-	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
+	sources := health.Sources{Masters: w.Masters, SaltFault: w.SaltFault, RetentionAlerts: w.RetentionAlerts}
 	checks := sources.Gather(ctx, &status, hosts, view, w.Wall).Check().Checks
 	alerts = health.AlertsOf(checks)
 	unexpected := health.AlertsOf(withoutReboots(withoutMastersOfAbsentNodes(checks, &status, view), &status, view))

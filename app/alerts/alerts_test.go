@@ -26,9 +26,9 @@ func TestDetectProblems(t *testing.T) {
 	var hosts map[string]health.HostReport
 	saltProblem := ""
 	w := Watcher{
-		State:   apptest.NewStore(t, nil).Store,
-		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return cl, hosts },
-		Salt:    func() string { return saltProblem },
+		State:     apptest.NewStore(t, nil).Store,
+		Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return cl, hosts },
+		SaltFault: func() string { return saltProblem },
 	}
 	for _, test := range []struct {
 		voters, canLose int
@@ -39,9 +39,9 @@ func TestDetectProblems(t *testing.T) {
 	}{
 		{3, 1, nil, "", "", ""},
 		{2, 0, nil, "", "", ""},
-		{3, 1, map[string]health.HostReport{"2": {Certificate: "it expired"}}, "", model.AlertCertificate,
+		{3, 1, map[string]health.HostReport{"2": {CertificateFault: "it expired"}}, "", model.AlertCertificate,
 			"The API certificate needs renewing on sp-2 (it expired)"},
-		{3, 1, map[string]health.HostReport{"1": {Errors: 1}, "2": {Errors: 2}}, "", model.AlertConfig,
+		{3, 1, map[string]health.HostReport{"1": {ConfigErrors: 1}, "2": {ConfigErrors: 2}}, "", model.AlertConfig,
 			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), " +
 				"sp-2 (2 errors)"},
 		{3, 0, nil, "", model.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
@@ -75,7 +75,7 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
 			return api.Cluster{Members: members}, nil
 		},
-		Salt: func() string { return "" },
+		SaltFault: func() string { return "" },
 	}
 
 	got, _ := w.detectProblems(t.Context())
@@ -100,7 +100,7 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := []api.ClusterMember{
-				{Member: api.Member{Name: "sp-2", Stuck: test.otherFault}},
+				{Member: api.Member{Name: "sp-2", UnfitReason: test.otherFault}},
 				{Member: api.Member{Name: "sp-3"}, State: "unreachable"},
 			}
 			w := Watcher{
@@ -110,7 +110,7 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 						Leader: "sp-1", Voters: test.voters, CanLose: test.canLose, Members: members,
 					}, nil
 				},
-				Salt: func() string { return "" },
+				SaltFault: func() string { return "" },
 			}
 
 			var got []string
@@ -146,7 +146,7 @@ func startWatch(t *testing.T, saltProblem func() string, jobs ...*model.Job) (st
 	}
 	store.MustApply(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
 	w := Watcher{
-		State: store.Store, Wall: time.Now, Salt: saltProblem,
+		State: store.Store, Wall: time.Now, SaltFault: saltProblem,
 		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -192,7 +192,7 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 		j.Notify, j.FinishWithin = []string{"ops"}, time.Hour
 		store, stop := startWatch(t, func() string { return "" }, j)
 		defer stop()
-		store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+		store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 		now := time.Now()
 		for name, until := range map[string]int64{"db": 0, "web": now.Add(48 * time.Hour).UnixMilli()} {
 			store.MustApply(&fsm.SetWindow{
@@ -243,9 +243,11 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 		store, stop := startWatch(t, noProblem)
 		stop()
 		w := Watcher{
-			State: store.Store, Wall: time.Now, Salt: noProblem,
-			Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
-			Retention: func() []model.Alert { return []model.Alert{{Kind: model.AlertHistory}} },
+			State: store.Store, Wall: time.Now, SaltFault: noProblem,
+			Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
+				return api.Cluster{}, nil
+			},
+			RetentionAlerts: func() []model.Alert { return []model.Alert{{Kind: model.AlertHistory}} },
 		}
 		if got := w.desiredClusterAlerts(t.Context(), store.View(), nil); len(got) != 1 {
 			t.Errorf("alerts at the first check = %+v, want 1", got)

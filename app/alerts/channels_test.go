@@ -24,7 +24,7 @@ func TestWatchReportsChannelThatFailsForOneMinute(t *testing.T) {
 		since := time.Now().UnixMilli()
 		alertsAfter := func(problem string, wait time.Duration) []model.Alert {
 			for _, name := range []string{model.ReaderOfChannel("dba"), model.OutputReaderOfChannel("dba")} {
-				reader := model.FeedReader{Name: name, Next: 1000, Problem: problem, Since: since}
+				reader := model.FeedReader{Name: name, Next: 1000, StallReason: problem, StalledMillis: since}
 				store.MustApply(&fsm.MoveReader{Reader: reader})
 			}
 			time.Sleep(wait)

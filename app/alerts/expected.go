@@ -25,11 +25,11 @@ func withoutReboots(checks []api.Check, status *api.Cluster, view *fsm.View) []a
 		isSilent := m.State == "unreachable" && m.Problem == ""
 		if isSilent && slices.Contains(rebooting, m.Name) {
 			absent = append(absent, m.Name)
-		} else if m.State == "unreachable" || m.Stuck != "" {
+		} else if m.State == "unreachable" || m.UnfitReason != "" {
 			hasOtherFault = true
 		}
 	}
-	masters := slices.DeleteFunc(view.Nodes(), func(n fsm.NodeRecord) bool { return !n.Salt })
+	masters := slices.DeleteFunc(view.Nodes(), func(n fsm.NodeRecord) bool { return !n.OnSaltMaster })
 	rebootsAllMasters := len(masters) > 0 && !slices.ContainsFunc(masters, func(n fsm.NodeRecord) bool {
 		return !slices.Contains(rebooting, n.Name)
 	})

@@ -15,13 +15,15 @@ import (
 
 // beginReboot lets a job reboot a machine, and returns the number of its run.
 func beginReboot(store *apptest.Store, machine, host string) uint64 {
-	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "patch", Key: "k"}}).(fsm.RunStarted).Run
-	store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{machine}})
+	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "patch", IdempotencyKey: "k",
+	}}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: run, ListID: "1", Last: true, Machines: []string{machine}})
 	launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	ref := model.TargetRef{Run: run}
-	wrapper := model.WrapperInfo{Launch: launch.ID, Machine: machine, Host: host, InitStart: "1"}
+	wrapper := model.WrapperInfo{Launch: launch.ID, Machine: machine, Host: host, PID1Start: "1"}
 	for _, nonce := range []model.Nonce{{1}, {2}} {
-		store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Sight: wrapper}})
+		store.MustApply(&fsm.StartTarget{Request: model.GrantRequest{Ref: ref, Nonce: nonce, Wrapper: wrapper}})
 		result := []model.Update{{Kind: model.UpdateResult, Seq: 1}}
 		store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 	}
@@ -84,15 +86,17 @@ func TestFailedMasterIsReportedUnlessItsNodeIs(t *testing.T) {
 }
 
 func TestRebootHidesNothingThatItsNodeReports(t *testing.T) {
-	healthy := health.HostReport{DiskFree: 50, DiskAll: 100}
+	healthy := health.HostReport{DiskFree: 50, DiskTotal: 100}
 	tests := []struct {
 		name   string
 		change func(*api.ClusterMember, *health.HostReport)
 		want   string
 	}{
-		{"files", func(_ *api.ClusterMember, h *health.HostReport) { h.Errors = 1 }, "config[ops]"},
+		{"files", func(_ *api.ClusterMember, h *health.HostReport) { h.ConfigErrors = 1 }, "config[ops]"},
 		{"disk", func(_ *api.ClusterMember, h *health.HostReport) { h.DiskFree = 0 }, "disk[ops]"},
-		{"certificate", func(_ *api.ClusterMember, h *health.HostReport) { h.Certificate = "old" }, "certificate[ops]"},
+		{"certificate", func(_ *api.ClusterMember, h *health.HostReport) {
+			h.CertificateFault = "old"
+		}, "certificate[ops]"},
 		{"key", func(m *api.ClusterMember, _ *health.HostReport) {
 			m.State, m.Problem = "unreachable", "x"
 		}, "node[ops]"},

@@ -37,7 +37,7 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []model.A
 		}
 		text := fmt.Sprintf("%s has no end time and has been active since %s",
 			subject, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
-		if window.File {
+		if window.FromFiles {
 			text += " in the configuration files"
 		} else if window.Actor != "" {
 			text += ", by " + window.Actor
@@ -60,7 +60,7 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []model.A
 // also holds for a pause, unless a resume has left it standing or its token has ended.
 func isMeantToLast(view *fsm.View, w *model.Window, now time.Time) bool {
 	if !w.Pause {
-		return w.File && w.Scope == model.ScopeMachine
+		return w.FromFiles && w.Scope == model.ScopeMachine
 	}
 	if _, exists := view.Job(w.Name); !exists {
 		return true
@@ -70,5 +70,5 @@ func isMeantToLast(view *fsm.View, w *model.Window, now time.Time) bool {
 	})
 	hadToken := len(tokens) > 0 || strings.HasPrefix(w.Owner, "token ") // old tokens are deleted
 	hasToken := slices.ContainsFunc(tokens, func(t model.Token) bool { return t.ValidAt(now.UnixMilli()) })
-	return !w.LeftStanding && hasToken == hadToken
+	return !w.SurvivedResume && hasToken == hadToken
 }

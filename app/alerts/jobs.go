@@ -53,8 +53,8 @@ func (w *Watcher) ReportJobs(ctx context.Context, proposer commit.TermProposer) 
 
 // DueReports returns the command that sends the reports and reminders that are due, or nil if none are.
 func DueReports(view *fsm.View, now time.Time) *fsm.ReportProblems {
-	command := &fsm.ReportProblems{Remind: channelsToRemind(view, now)}
-	view.UnreportedJobs(now.UnixMilli(), func(u fsm.Unreported) bool {
+	command := &fsm.ReportProblems{RemindChannels: channelsToRemind(view, now)}
+	view.UnreportedJobs(now.UnixMilli(), func(u fsm.UnreportedChanges) bool {
 		if u.CanResume {
 			command.Resume = append(command.Resume, newResumption(view, u.Job, now))
 		} else if pace, isDue := nextPace(&u, now.UnixMilli()); isDue {
@@ -62,7 +62,7 @@ func DueReports(view *fsm.View, now time.Time) *fsm.ReportProblems {
 		}
 		return len(command.Jobs)+len(command.Resume) < maxReportedJobs
 	})
-	if len(command.Jobs)+len(command.Remind)+len(command.Resume) == 0 {
+	if len(command.Jobs)+len(command.RemindChannels)+len(command.Resume) == 0 {
 		return nil
 	}
 	return command
@@ -82,56 +82,57 @@ func newResumption(view *fsm.View, job string, now time.Time) fsm.Resumption {
 }
 
 // nextPace decides whether to report a job now. It also returns the pace to store with the report.
-func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bool) {
+func nextPace(u *fsm.UnreportedChanges, nowMillis int64) (next fsm.ReportPace, isDue bool) {
 	last := u.Pace
-	next = fsm.ReportPace{Millis: nowMillis, Open: u.Open, Messages: 1, Kinds: u.Kinds}
+	next = fsm.ReportPace{LastMessageMillis: nowMillis, OpenProblems: u.OpenProblems, Messages: 1, Kinds: u.Kinds}
 	if u.FailsAsWhole {
-		next.Open = allMachines
+		next.OpenProblems = allMachines
 	}
-	hasChanges := u.New || u.Ended
+	hasChanges := u.HasNewProblem || u.HasEndedProblem
 	// A time in the future comes from a clock that was ahead, and must not hold anything back.
 	hasPassed := func(sinceMillis, durationMillis int64) bool {
 		return nowMillis-sinceMillis >= durationMillis || sinceMillis-nowMillis > time.Minute.Milliseconds()
 	}
 
 	switch {
-	case u.Removed:
+	case u.JobRemoved:
 		return next, hasChanges || last.Unsteady()
 	case !last.Unsteady():
-		if !hasPassed(last.Millis, quietPeriod.Milliseconds()) {
+		if !hasPassed(last.LastMessageMillis, quietPeriod.Milliseconds()) {
 			next.Messages = last.Messages + 1
-			next.Updates = last.Updates
+			next.PartialRecoveries = last.PartialRecoveries
 		}
-		if isPartialRecovery := u.Ended && !u.New && !u.Recovered; isPartialRecovery {
+		if isPartialRecovery := u.HasEndedProblem && !u.HasNewProblem && !u.Recovered; isPartialRecovery {
 			next.Messages--
-			next.Updates++
-			mayGo := next.Updates <= maxSingleUpdates || hasPassed(last.Millis, minSummaryPause.Milliseconds())
+			next.PartialRecoveries++
+			mayGo := next.PartialRecoveries <= maxSingleUpdates ||
+				hasPassed(last.LastMessageMillis, minSummaryPause.Milliseconds())
 			return next, mayGo || u.Requested
 		}
-		isJustRecovery := u.Recovered && !u.New
+		isJustRecovery := u.Recovered && !u.HasNewProblem
 		if next.Messages > maxSingleMessages && !isJustRecovery {
 			next.PauseMillis = minSummaryPause.Milliseconds()
 		}
 		return next, hasChanges || u.Requested
 	case hasPassed(u.ChangedMillis, quietPeriod.Milliseconds()):
 		return next, true
-	case hasPassed(last.Millis, last.PauseMillis):
+	case hasPassed(last.LastMessageMillis, last.PauseMillis):
 		next.PauseMillis = min(2*last.PauseMillis, maxSummaryPause.Milliseconds())
 		return next, hasChanges || u.Requested
 	default:
 		next.PauseMillis = last.PauseMillis
 		next.Kinds |= last.Kinds
-		return next, (u.New && isWorse(u, &next)) || u.Requested
+		return next, (u.HasNewProblem && isWorse(u, &next)) || u.Requested
 	}
 }
 
 // isWorse reports whether an unsteady job's news is more than what its summaries have said.
-func isWorse(u *fsm.Unreported, next *fsm.ReportPace) bool {
+func isWorse(u *fsm.UnreportedChanges, next *fsm.ReportPace) bool {
 	last := &u.Pace
-	hasDoubled := next.Open >= 2*max(last.Open, 1)
+	hasDoubled := next.OpenProblems >= 2*max(last.OpenProblems, 1)
 	hasOtherKind := next.Kinds != last.Kinds
-	keepsFailing := last.Open == 0 && u.Open > 0 && u.FailureStreak >= lastingFailureStreak
-	return u.Planned || hasDoubled || hasOtherKind || keepsFailing
+	keepsFailing := last.OpenProblems == 0 && u.OpenProblems > 0 && u.FailureStreak >= lastingFailureStreak
+	return u.PlannedStartFailed || hasDoubled || hasOtherKind || keepsFailing
 }
 
 // channelsToRemind returns the channels whose interval has passed, both since their last reminder and since one of
@@ -140,8 +141,8 @@ func channelsToRemind(view *fsm.View, now time.Time) (names []string) {
 	channels := view.Settings().Channels
 	for i := range channels {
 		channel := &channels[i]
-		dueBefore := now.Add(-channel.Remind).UnixMilli()
-		if channel.Remind == 0 || view.RemindedMillis(channel.Name) > dueBefore {
+		dueBefore := now.Add(-channel.RemindEvery).UnixMilli()
+		if channel.RemindEvery == 0 || view.RemindedMillis(channel.Name) > dueBefore {
 			continue
 		}
 		view.Alerts(func(alert model.JobAlert) bool {

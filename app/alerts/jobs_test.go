@@ -10,7 +10,7 @@ import (
 
 // pacedJob applies nextPace to a job whose changes the test describes, once a minute.
 type pacedJob struct {
-	state  fsm.Unreported
+	state  fsm.UnreportedChanges
 	minute int
 	sentAt []int // the minutes in which the job was reported
 }
@@ -23,8 +23,8 @@ func (j *pacedJob) pass(minutes int, change func(minute int)) {
 		}
 		if pace, isDue := nextPace(&j.state, j.nowMillis()); isDue {
 			j.state.Pace = pace
-			j.state.New = false
-			j.state.Ended = false
+			j.state.HasNewProblem = false
+			j.state.HasEndedProblem = false
 			j.sentAt = append(j.sentAt, j.minute)
 		}
 		j.minute++
@@ -37,9 +37,9 @@ func (j *pacedJob) nowMillis() int64 {
 
 // failOn replaces the job's problems with the given number of new ones.
 func (j *pacedJob) failOn(machines int) {
-	j.state.Ended = j.state.Ended || j.state.Open > 0
-	j.state.New = j.state.New || machines > 0
-	j.state.Open = machines
+	j.state.HasEndedProblem = j.state.HasEndedProblem || j.state.OpenProblems > 0
+	j.state.HasNewProblem = j.state.HasNewProblem || machines > 0
+	j.state.OpenProblems = machines
 	j.state.Recovered = machines == 0
 	j.state.ChangedMillis = j.nowMillis()
 }
@@ -107,7 +107,7 @@ func TestRecoveryDoesNotMakeJobUnsteady(t *testing.T) {
 func TestPaceFromClockThatWasAheadHoldsNothingBack(t *testing.T) {
 	var j pacedJob
 	nextYear := j.nowMillis() + 365*24*time.Hour.Milliseconds()
-	j.state.Pace = fsm.ReportPace{Millis: nextYear, Open: 1, PauseMillis: time.Hour.Milliseconds()}
+	j.state.Pace = fsm.ReportPace{LastMessageMillis: nextYear, OpenProblems: 1, PauseMillis: time.Hour.Milliseconds()}
 
 	j.pass(1, func(int) { j.failOn(1) })
 

@@ -35,11 +35,11 @@ func newLeaderRig(t *testing.T, others ...*model.Job) *leaderRig {
 	store, stop := startWatch(t, noProblem, append([]*model.Job{job}, others...)...)
 	stop()
 
-	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
+	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, SaltFault: noProblem}}
 	r.HasHadSuspect = func(uint64) bool { return false }
 	r.RefusesOutput = r.isDiskFull.Load
 	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
-		host := health.HostReport{DiskFree: 50, DiskAll: 100}
+		host := health.HostReport{DiskFree: 50, DiskTotal: 100}
 		if r.isDiskFull.Load() {
 			host.DiskFree = 0
 		}
@@ -65,7 +65,7 @@ func (r *leaderRig) expect(d time.Duration, want ...string) {
 	}
 
 	var got []string
-	for _, e := range r.store.View().Told()[r.checked:] {
+	for _, e := range r.store.View().RecentAlertEvents()[r.checked:] {
 		got = append(got, fmt.Sprint(e.State, e.Channels))
 	}
 	r.checked += len(got)
@@ -78,8 +78,8 @@ func (r *leaderRig) expect(d time.Duration, want ...string) {
 func (r *leaderRig) grant(target int) {
 	t, _ := r.store.View().Target(model.TargetRef{Run: 1, Target: uint32(target)})
 	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine}
-	request := model.GrantRequest{Ref: t.Ref, Nonce: model.Nonce{1}, Sight: wrapper}
-	r.store.MustApply(&fsm.StartTarget{Ask: request})
+	request := model.GrantRequest{Ref: t.Ref, Nonce: model.Nonce{1}, Wrapper: wrapper}
+	r.store.MustApply(&fsm.StartTarget{Request: request})
 }
 
 // blockStarts lets three starts of the job become due.
@@ -117,7 +117,7 @@ func TestNewLeaderHoldsBackRunOnlyWhileResultMayWait(t *testing.T) {
 			r := newLeaderRig(t, frequent)
 			r.Term = tt.term
 			r.IsRunning = func(ref model.TargetRef) bool { return tt.commands[ref.Target] != 's' }
-			r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: "k"}})
+			r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, IdempotencyKey: "k"}})
 			if machines := []string{"m1", "m2"}[:len(tt.commands)]; len(machines) > 0 {
 				r.store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: machines, Launch: true})
 			}
@@ -153,7 +153,7 @@ func TestFullDiskIsReportedInPlaceOfTheRunsThatItDelays(t *testing.T) {
 		r.expect(time.Minute)
 		r.expect(10*time.Second, "disk[ops]")
 
-		r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+		r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 		r.expect(time.Hour, "disk[dba]")
 
 		r.isDiskFull.Store(false)
@@ -166,7 +166,7 @@ func TestNewLeaderCountsWhatItSawAsFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLeaderRig(t)
 		r.isDiskFull.Store(true)
-		r.ProblemSince = func(model.Alert) time.Time { return time.Now().Add(-time.Minute) }
+		r.CauseSince = func(model.Alert) time.Time { return time.Now().Add(-time.Minute) }
 
 		r.lead()
 

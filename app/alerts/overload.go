@@ -33,7 +33,7 @@ func (w *Watcher) detectOverload(view *fsm.View, active []model.Alert) []model.A
 		period.since = w.firstSeen(model.Alert{Kind: model.AlertOverload})
 	}
 	for name, share := range shares {
-		if status, ok := view.Job(name); ok && share.LostStart {
+		if status, ok := view.Job(name); ok && share.CausedSkip {
 			period.lostStart = true
 			period.channels = append(period.channels, status.Job.Notify...)
 		}

@@ -22,13 +22,13 @@ func TestOverloadAlertsEachChannelOnce(t *testing.T) {
 		stop()
 		var current atomic.Value
 		w := Watcher{
-			State: store.Store, Wall: time.Now, Salt: noProblem,
+			State: store.Store, Wall: time.Now, SaltFault: noProblem,
 			Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 			Backlog: func() backlog.ByJob { return current.Load().(backlog.ByJob) },
 		}
 		go w.Lead(t.Context(), storeProposer{store})
-		late := backlog.Share{LaunchAge: time.Minute}
-		lost := backlog.Share{LostStart: true}
+		late := backlog.JobBacklog{LaunchAge: time.Minute}
+		lost := backlog.JobBacklog{CausedSkip: true}
 		time.Sleep(time.Second)
 
 		for i, step := range []struct {
@@ -44,12 +44,12 @@ func TestOverloadAlertsEachChannelOnce(t *testing.T) {
 			{nil, 50, ""},
 			{nil, 30, "[ops db web]"},
 		} {
-			before := len(store.View().Told())
+			before := len(store.View().RecentAlertEvents())
 			current.Store(step.backlog)
 			time.Sleep(step.seconds * time.Second)
 
 			got := ""
-			for _, event := range store.View().Told()[before:] {
+			for _, event := range store.View().RecentAlertEvents()[before:] {
 				got += fmt.Sprint(event.Channels)
 			}
 			if got != step.want {

@@ -55,6 +55,7 @@ func hangs(r *fsm.RunInProgress, now time.Time) bool {
 		return false
 	}
 	runsCommand := r.Run.Counts[model.Granted]+r.Run.Counts[model.Started] > 0 || r.Run.State.Final()
-	isEndless := r.RunsWith.Timeout == 0 && runsCommand && elapsed >= minEndlessRun
-	return (r.BlockedStarts >= minBlockedStarts || isEndless) && elapsed.Milliseconds() >= hangFactor*r.UsualMillis
+	isEndless := r.RunDefinition.Timeout == 0 && runsCommand && elapsed >= minEndlessRun
+	return (r.BlockedStarts >= minBlockedStarts || isEndless) &&
+		elapsed.Milliseconds() >= hangFactor*r.LongestRecentMillis
 }

@@ -111,7 +111,7 @@ func (w *Watcher) countInheritedCommands(view *fsm.View, num uint64) (commands i
 		return commands
 	}
 	view.TargetsOf(num, 0, func(t model.Target) bool {
-		isInProgress := t.State == model.Granted || t.State == model.Started || t.Back
+		isInProgress := t.State == model.Granted || t.State == model.Started || t.Reconnected
 		switch {
 		case !isInProgress || t.GrantedMillis > w.takeoverMillis:
 		case w.IsRunning(t.Ref):

@@ -30,7 +30,7 @@ type Store struct {
 // NewStore returns a Store with the newest rules, which is closed when the test ends. If changed is not nil, it is
 // called with the changes of each applied command.
 func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
-	return NewStoreWithOptions(t, fsm.Options{Changed: changed})
+	return NewStoreWithOptions(t, fsm.Options{OnChange: changed})
 }
 
 // NewStoreWithOptions is like NewStore, but takes custom options. The store's files are always kept in memory.
@@ -119,7 +119,7 @@ func NewJob(name string) *model.Job {
 		Targets:     []string{"*"},
 		TargetType:  "glob",
 		UseWrapper:  true,
-		Start:       model.StartClaim,
+		StartMode:   model.StartClaim,
 		OutputLimit: 1 << 20,
 		Schedule:    model.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 	}
@@ -151,19 +151,19 @@ func (s *Store) Activate(jobs ...*model.Job) {
 // This must be the first run in the store.
 func (s *Store) StartGrantedRun(job string) model.TargetRef {
 	s.t.Helper()
-	s.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: "k"}})
+	s.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, IdempotencyKey: "k"}})
 	return s.GrantFirstRun()
 }
 
 // GrantFirstRun is like StartGrantedRun, for a run that has already been created.
 func (s *Store) GrantFirstRun() model.TargetRef {
 	s.t.Helper()
-	s.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	s.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"m"}})
 	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := model.TargetRef{Run: 1}
 	wrapper := model.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}
 	const requestNumber = 1
-	request := model.GrantRequest{Ref: ref, Nonce: model.Nonce{1}, Ask: requestNumber, Sight: wrapper}
-	s.MustApply(&fsm.StartTarget{Ask: request})
+	request := model.GrantRequest{Ref: ref, Nonce: model.Nonce{1}, RequestNum: requestNumber, Wrapper: wrapper}
+	s.MustApply(&fsm.StartTarget{Request: request})
 	return ref
 }

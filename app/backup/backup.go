@@ -47,21 +47,21 @@ type Cluster interface {
 
 // Backups saves backups of the replicated state and restores them.
 type Backups struct {
-	Dir    string // directory for temporary files
-	Serves bool   // this node is a working member of a cluster
-	State  *fsm.Store
-	Roster commit.NodeDirectory
-	Peers  *peer.Client
-	Node   Cluster
-	// Applied queries all members concurrently. It returns the last applied index of each member that responds, by node
-	// ID.
-	Applied func(context.Context) map[string]uint64
-	// Room queries all members and returns how many more bytes each can store, by node ID.
-	Room func(context.Context) map[string]uint64
-	// OwnRoom returns how many more bytes this node can store.
-	OwnRoom func() uint64
-	Wall    func() time.Time
-	Log     *slog.Logger
+	TempDir   string // directory for temporary files
+	IsServing bool   // this node is a working member of a cluster
+	State     *fsm.Store
+	Roster    commit.NodeDirectory
+	Peers     *peer.Client
+	Node      Cluster
+	// AppliedIndexes queries all members concurrently. It returns the last applied index of each member that responds,
+	// by node ID.
+	AppliedIndexes func(context.Context) map[string]uint64
+	// AvailableSpace queries all members and returns how many more bytes each can store, by node ID.
+	AvailableSpace func(context.Context) map[string]uint64
+	// OwnAvailableSpace returns how many more bytes this node can store.
+	OwnAvailableSpace func() uint64
+	Wall              func() time.Time
+	Log               *slog.Logger
 	// FileSettings returns the settings in this node's configuration files. If it is nil, the active settings are used.
 	FileSettings func() model.Settings
 }
@@ -79,7 +79,7 @@ func RemoveTempFiles(dir string) error {
 // Save writes a backup of the replicated state to w. Unless opts.Stale is true, it first waits until this node has
 // caught up with the leader.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
-	if !b.Serves {
+	if !b.IsServing {
 		return model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster: it has nothing to save")
 	}
@@ -90,11 +90,11 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 	}
 
 	_, err := b.State.WriteBackup(w, backupfile.Metadata{
-		Term:    b.Node.Status().Term,
-		Created: b.Wall().UnixMilli(),
-		Node:    b.Roster.Name,
-		Program: buildinfo.Version(),
-		Output:  opts.Output,
+		Term:           b.Node.Status().Term,
+		Created:        b.Wall().UnixMilli(),
+		Node:           b.Roster.Name,
+		ProgramVersion: buildinfo.Version(),
+		WithOutput:     opts.Output,
 	})
 	if errors.Is(err, outlog.ErrSegmentsMissing) {
 		return model.Errorf(model.CodeUnavailable, "this node has not fetched all output yet").
@@ -107,7 +107,7 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 func (b *Backups) Restore(
 	ctx context.Context, actor model.Actor, r io.Reader, opts api.RestoreOptions,
 ) (api.Restored, error) {
-	if !b.Serves {
+	if !b.IsServing {
 		return api.Restored{}, model.Errorf(model.CodeConflict, "this node is not a member of a cluster").
 			WithHint("start a cluster with: spctl cluster init")
 	}
@@ -119,7 +119,7 @@ func (b *Backups) Restore(
 	// that finishes while this backup is still being received.
 	epoch := b.State.View().Epoch()
 
-	file, err := os.CreateTemp(b.Dir, restoreTempFilePattern)
+	file, err := os.CreateTemp(b.TempDir, restoreTempFilePattern)
 	if err != nil {
 		return api.Restored{}, fmt.Errorf("create a temporary file for the backup: %w", err)
 	}
@@ -138,29 +138,29 @@ func (b *Backups) Restore(
 		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
 		return err
 	}
-	meta, totals, err := receiveBackup(r, &incomingBackupFile{File: file, freeSpace: b.OwnRoom}, previewState)
+	meta, totals, err := receiveBackup(r, &incomingBackupFile{File: file, freeSpace: b.OwnAvailableSpace}, previewState)
 	if err != nil {
 		return api.Restored{}, err
 	}
 	view := b.State.View()
 	// preview.Deletes estimates how much history the limits will delete after the restore. Without output in the
 	// backup, its runs get back only the output that the cluster still stores. The rest can't be deleted again.
-	if !meta.Output {
-		originalBytes := preview.Output // what the runs had stored when the backup was saved
+	if !meta.WithOutput {
+		originalBytes := preview.OutputBytes // what the runs had stored when the backup was saved
 		missingBytes := max(originalBytes-view.OutputBytes(), 0)
-		preview.Deletes.Output = max(preview.Deletes.Output-missingBytes, 0)
+		preview.Deletes.OutputBytes = max(preview.Deletes.OutputBytes-missingBytes, 0)
 	}
 	result := api.Restored{
-		DryRun:     opts.DryRun,
-		Backup:     meta,
-		Totals:     totals,
-		Cluster:    view.ClusterID(),
-		Before:     view.Index(),
-		Epoch:      view.Epoch(),
-		Members:    len(b.Node.Members()),
-		Unfinished: view.UnfinishedCount(),
-		Deletes:    api.Deletion(preview.Deletes),
-		Pushed:     preview.Pushed,
+		DryRun:      opts.DryRun,
+		Backup:      meta,
+		Totals:      totals,
+		Cluster:     view.ClusterID(),
+		IndexBefore: view.Index(),
+		Epoch:       view.Epoch(),
+		Members:     len(b.Node.Members()),
+		Unfinished:  view.UnfinishedCount(),
+		Deletes:     api.Deletion(preview.Deletes),
+		Pushed:      preview.ConfigPushed,
 	}
 
 	// Check that this cluster can take the backup.
@@ -170,7 +170,7 @@ func (b *Backups) Restore(
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
-	newestCode := preview.Used
+	newestCode := preview.HighestUsedCode
 	newestCommand := commit.CommandName(newestCode)
 	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, newestCommand)
 	if err != nil {
@@ -183,7 +183,7 @@ func (b *Backups) Restore(
 		return result, nil
 	}
 
-	restoreCmd := fsm.Restore{ID: uuid.NewV4().String(), Parts: totals.Parts, Foreign: opts.Foreign}
+	restoreCmd := fsm.Restore{ID: uuid.NewV4().String(), Parts: totals.Parts, AllowOtherCluster: opts.Foreign}
 	restored, err := b.commitRestore(ctx, actor, file, epoch, restoreCmd)
 	if err != nil {
 		return result, err
@@ -194,7 +194,7 @@ func (b *Backups) Restore(
 	result.Index = restored.Index
 	result.Ended = restored.Ended     // commands that were unfinished in the backup
 	result.LeftOut = restored.LeftOut // bytes of output that could not be restored
-	result.Reached = b.waitForMembersToApply(ctx, restored.Index)
+	result.MembersApplied = b.waitForMembersToApply(ctx, restored.Index)
 	return result, nil
 }
 
@@ -214,7 +214,7 @@ func receiveBackup(
 		err = checkState(stateParts)
 	}
 	if err != nil {
-		return meta, totals, explainReceiveError(err, meta.Program)
+		return meta, totals, explainReceiveError(err, meta.ProgramVersion)
 	}
 	return meta, totals, nil
 }
@@ -274,7 +274,7 @@ func (b *Backups) commitRestore(
 func (b *Backups) waitForMembersToApply(ctx context.Context, index uint64) int {
 	deadline := time.Now().Add(applyTimeout)
 	for {
-		appliedByNode := b.Applied(ctx)
+		appliedByNode := b.AppliedIndexes(ctx)
 		done := 0
 		for _, applied := range appliedByNode {
 			if applied >= index {

@@ -54,17 +54,17 @@ func newFakeNode(t *testing.T) *fakeNode {
 		peer.CommitCommand: peer.NewLeaderHandler(c.HandleRequest),
 	}, nil)
 	n.Backups = &Backups{
-		Dir:     t.TempDir(),
-		Serves:  true,
-		State:   n.Store.Store,
-		Roster:  roster,
-		Peers:   peer.NewClient(n, func() error { return nil }),
-		Node:    n,
-		Applied: func(context.Context) map[string]uint64 { return map[string]uint64{"a": n.AppliedIndex()} },
-		Room:    func(context.Context) map[string]uint64 { return n.freeSpace },
-		OwnRoom: func() uint64 { return n.freeSpace["a"] },
-		Wall:    time.Now,
-		Log:     slog.New(slog.DiscardHandler),
+		TempDir:           t.TempDir(),
+		IsServing:         true,
+		State:             n.Store.Store,
+		Roster:            roster,
+		Peers:             peer.NewClient(n, func() error { return nil }),
+		Node:              n,
+		AppliedIndexes:    func(context.Context) map[string]uint64 { return map[string]uint64{"a": n.AppliedIndex()} },
+		AvailableSpace:    func(context.Context) map[string]uint64 { return n.freeSpace },
+		OwnAvailableSpace: func() uint64 { return n.freeSpace["a"] },
+		Wall:              time.Now,
+		Log:               slog.New(slog.DiscardHandler),
 	}
 	n.MustApply(&fsm.InitCluster{ClusterID: "c"})
 	return n
@@ -74,11 +74,11 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) setPeerVersion(newestCode int) {
 	n.MustApply(&fsm.SetNode{
 		Node: fsm.NodeRecord{
-			ID:       "b",
-			Name:     "n-b",
-			Commands: newestCode,
-			Envelope: fsm.LocalCapabilities().Envelope,
-			Snapshot: fsm.LocalCapabilities().Snapshot,
+			ID:                 "b",
+			Name:               "n-b",
+			MaxCommandCode:     newestCode,
+			MaxEnvelopeVersion: fsm.LocalCapabilities().MaxEnvelopeVersion,
+			MaxSnapshotVersion: fsm.LocalCapabilities().MaxSnapshotVersion,
 		},
 	})
 }
@@ -107,7 +107,7 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	}
 	n.setPeerVersion(int(fsm.NewestCode))
 	got, err := n.Backups.Restore(t.Context(), actor, &saved, api.RestoreOptions{})
-	if err != nil || got.Reached != 1 || got.Epoch != n.View().Epoch() {
+	if err != nil || got.MembersApplied != 1 || got.Epoch != n.View().Epoch() {
 		t.Errorf("Restore after the upgrade = %+v, %v, want 1 node reached in the current epoch", got, err)
 	}
 }
@@ -173,7 +173,7 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 		}
 		backup := bytes.NewReader(saved.Bytes())
 		got, err := target.Backups.Restore(t.Context(), model.Actor{}, backup, api.RestoreOptions{DryRun: true})
-		if err != nil || (got.Deletes.Output > 0) != hasOutput {
+		if err != nil || (got.Deletes.OutputBytes > 0) != hasOutput {
 			t.Errorf("output exists = %t: deletes %+v, %v, want output counted only if it exists",
 				hasOutput, got.Deletes, err)
 		}
@@ -185,7 +185,7 @@ func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
 	n.setPeerVersion(int(fsm.NewestCode))
 	n.Activate(apptest.NewJob("j"))
 	for _, key := range []string{"a", "b", "c"} {
-		started := n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: key}})
+		started := n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: key}})
 		n.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var saved bytes.Buffer

@@ -51,7 +51,7 @@ func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 		return fmt.Errorf("inspect the backup: %w", err)
 	}
 	need := restoreSpaceFactor * uint64(info.Size())
-	freeByNode := b.Room(ctx)
+	freeByNode := b.AvailableSpace(ctx)
 	var shortages []string
 	for _, id := range slices.Sorted(maps.Keys(freeByNode)) {
 		if freeByNode[id] < need {

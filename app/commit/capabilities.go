@@ -28,13 +28,13 @@ var ErrTooOld = errors.New("a member's version is too old")
 
 // VersionInfo describes the version and capabilities of a node's binary.
 type VersionInfo struct {
-	Version string           `cbor:"1,keyasint,omitempty"`
-	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"` // the commands and formats that it supports
+	Version      string           `cbor:"1,keyasint,omitempty"`
+	Capabilities fsm.Capabilities `cbor:"2,keyasint,omitzero"` // the commands and formats that it supports
 }
 
 // LocalVersionInfo returns the version and capabilities of this node's binary.
 func LocalVersionInfo() VersionInfo {
-	return VersionInfo{Version: buildinfo.Version(), Knows: fsm.LocalCapabilities()}
+	return VersionInfo{Version: buildinfo.Version(), Capabilities: fsm.LocalCapabilities()}
 }
 
 // EncodeVersionInfo returns the encoded [LocalVersionInfo], which a node sends when it asks to join a cluster.
@@ -55,12 +55,12 @@ func DecodeVersionInfo(b []byte) (info VersionInfo) {
 // ToNodeRecord returns a node record for this version and its capabilities, with the given node ID and name.
 func (info VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{
-		ID:       id,
-		Name:     name,
-		Version:  info.Version,
-		Commands: info.Knows.Commands,
-		Envelope: info.Knows.Envelope,
-		Snapshot: info.Knows.Snapshot,
+		ID:                 id,
+		Name:               name,
+		Version:            info.Version,
+		MaxCommandCode:     info.Capabilities.MaxCommandCode,
+		MaxEnvelopeVersion: info.Capabilities.MaxEnvelopeVersion,
+		MaxSnapshotVersion: info.Capabilities.MaxSnapshotVersion,
 	}
 }
 
@@ -71,10 +71,10 @@ func (c *Committer) requiredCode() fsm.Code { return max(c.view().HighestUsedCod
 func (c *Committer) CheckVersion(info VersionInfo) (reason string) {
 	// The node would halt at the first command in the Raft log that it does not support.
 	required := c.requiredCode()
-	if info.Knows.Supports(required) {
+	if info.Capabilities.Supports(required) {
 		return ""
 	}
-	highestSupported := max(info.Knows.Commands, int(fsm.BaseCode)) // every version supports BaseCode
+	highestSupported := max(info.Capabilities.MaxCommandCode, int(fsm.BaseCode)) // every version supports BaseCode
 	return fmt.Sprintf(
 		"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
 			"but the cluster needs code %d; upgrade it to version %s or newer",

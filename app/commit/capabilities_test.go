@@ -15,7 +15,8 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 	members := []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}}
 	next := int(fsm.MinimumCode) + 1
 	record := func(id, name string, commands int) fsm.NodeRecord {
-		return fsm.NodeRecord{ID: id, Name: name, Version: "1." + id, Commands: commands, Envelope: 1, Snapshot: 1}
+		return fsm.NodeRecord{ID: id, Name: name, Version: "1." + id, MaxCommandCode: commands, MaxEnvelopeVersion: 1,
+			MaxSnapshotVersion: 1}
 	}
 	for name, test := range map[string]struct {
 		records []fsm.NodeRecord
@@ -65,12 +66,12 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 
 func TestVersionInfoRoundTrip(t *testing.T) {
 	if got := DecodeVersionInfo(EncodeVersionInfo()); got != LocalVersionInfo() ||
-		got.Knows != fsm.LocalCapabilities() {
+		got.Capabilities != fsm.LocalCapabilities() {
 		t.Errorf("round trip = %+v, want the local version info", got)
 	}
 	for _, b := range [][]byte{nil, {}, []byte("garbage"), {0xa1, 0x01}} {
-		if got := DecodeVersionInfo(b); got != (VersionInfo{}) || !got.Knows.Supports(fsm.BaseCode) ||
-			got.Knows.Supports(fsm.BaseCode+1) {
+		if got := DecodeVersionInfo(b); got != (VersionInfo{}) || !got.Capabilities.Supports(fsm.BaseCode) ||
+			got.Capabilities.Supports(fsm.BaseCode+1) {
 			t.Errorf("DecodeVersionInfo(%q) = %+v, want zero, supporting only BaseCode", b, got)
 		}
 	}

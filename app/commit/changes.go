@@ -33,8 +33,8 @@ func (c *StateChangeNotifier) Record(change fsm.Change) {
 	c.mu.Lock()
 	c.pending.Runs = append(c.pending.Runs, change.Runs...)
 	c.pending.Kills = append(c.pending.Kills, change.Kills...)
-	c.pending.Plan = c.pending.Plan || change.Plan // jobs or settings changed
-	c.pending.Epoch = c.pending.Epoch || change.Epoch
+	c.pending.NeedsReplan = c.pending.NeedsReplan || change.NeedsReplan // jobs or settings changed
+	c.pending.NewEpoch = c.pending.NewEpoch || change.NewEpoch
 	c.mu.Unlock()
 	sleep.NotifyNonBlocking(c.wake)
 }
@@ -47,7 +47,7 @@ func (c *StateChangeNotifier) takePending() fsm.Change {
 	c.pending = fsm.Change{}
 	close(c.nextChange)
 	c.nextChange = make(chan struct{})
-	if change.Epoch {
+	if change.NewEpoch {
 		close(c.nextEpoch)
 		c.nextEpoch = make(chan struct{})
 	}

@@ -33,9 +33,9 @@ type Committer struct {
 	Members  Members
 	Proposer Proposer
 	Wall     func() time.Time // returns the wall-clock time
-	// Claimed is called after the scheduler's claims (its decisions to run jobs) are committed. millis is the current
-	// Unix time in milliseconds. Claimed may be nil.
-	Claimed func(millis int64, claims []model.Claim, results []model.ClaimResult)
+	// OnClaimed is called after the scheduler's claims (its decisions to run jobs) are committed. millis is the current
+	// Unix time in milliseconds. OnClaimed may be nil.
+	OnClaimed func(millis int64, claims []model.Claim, results []model.ClaimResult)
 
 	restoreOrder restoreOrder
 }

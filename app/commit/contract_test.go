@@ -34,7 +34,7 @@ type jobHistory struct {
 }
 
 func (h jobHistory) AddRun(run contract.FinishedRun) {
-	request := model.StartRequest{Job: "j", Key: rand.Text()}
+	request := model.StartRequest{Job: "j", IdempotencyKey: rand.Text()}
 	if run.IsPartial {
 		request.Machines = run.Machines
 	}
@@ -45,7 +45,7 @@ func (h jobHistory) AddRun(run contract.FinishedRun) {
 			matched = append(matched, machine)
 		}
 	}
-	h.store.MustApply(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: matched})
+	h.store.MustApply(&fsm.SetTargets{Run: num, ListID: "1", Last: true, Machines: matched})
 	if len(run.Machines) == 0 {
 		return
 	}
@@ -72,7 +72,9 @@ func (h jobHistory) AddRun(run contract.FinishedRun) {
 
 func (h jobHistory) runCommand(ref model.TargetRef, wrapper model.WrapperInfo, exitCode int) {
 	nonce := model.Nonce{byte(ref.Run), byte(ref.Target)}
-	h.store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
+	h.store.MustApply(&fsm.StartTarget{Request: model.GrantRequest{
+		Ref: ref, Nonce: nonce, RequestNum: 1, Wrapper: wrapper,
+	}})
 	result := []model.Update{{Kind: model.UpdateResult, Seq: 1, Code: exitCode}}
 	h.store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 }

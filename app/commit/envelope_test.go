@@ -33,7 +33,7 @@ func (r *envelopeRecorder) Propose(_ context.Context, _ cluster.Priority, b []by
 func TestLeadershipOfAnotherTermLaunchesNothing(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("j"))
-	store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+	store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 	committer := newTestCommitter(store, &envelopeRecorder{store: store})
 	machines := []model.ResolvedMachine{{Machine: "m", Up: true}}
 
@@ -56,12 +56,12 @@ func TestEnvelopesAreComplete(t *testing.T) {
 	committer.Roster.Name = "n"
 	committer.Wall = func() time.Time { return time.UnixMilli(millis) }
 	actor := model.Actor{
-		Name: "ann", Origin: "pc", Request: "r", Groups: []string{"g"}, TokenHash: model.Digest{1},
-		KeyPrefix: "p", CommandID: 7,
+		Name: "ann", Origin: "pc", RequestID: "r", Groups: []string{"g"}, TokenHash: model.Digest{1},
+		IdempotencyPrefix: "p", CommandID: 7,
 	}
 	fields.AssertSet(t, actor)
 	ofActor := fsm.Envelope{
-		Millis: millis, Actor: "ann", Origin: "pc", Request: "r", Groups: []string{"g"},
+		Millis: millis, Actor: "ann", Origin: "pc", RequestID: "r", Groups: []string{"g"},
 		TokenHash: model.Digest{1}, KeyPrefix: "p", CommandID: 7,
 	}
 	fields.AssertSet(t, ofActor, "Term")

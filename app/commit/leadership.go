@@ -60,7 +60,7 @@ func (l *Leadership) Claim(ctx context.Context, claims []model.Claim) ([]model.C
 			return err
 		}
 		results[i] = result.(fsm.ClaimRunsResult).Results
-		if onClaimed := l.committer.Claimed; onClaimed != nil {
+		if onClaimed := l.committer.OnClaimed; onClaimed != nil {
 			onClaimed(l.committer.Wall().UnixMilli(), parts[i], results[i])
 		}
 		return nil
@@ -155,7 +155,8 @@ func (l *Leadership) SetTargetsAfterDepartures(
 	ctx context.Context, run uint64, machines []model.ResolvedMachine, left []string,
 ) error {
 	parts := append(Split(machines, estimateMachineSize), nil) // the machines that left get a part of their own
-	_, err := l.proposeTargets(ctx, parts, fsm.SetTargets{Run: run, Left: Split(left, estimateStringSize)[0]})
+	_, err := l.proposeTargets(ctx, parts,
+		fsm.SetTargets{Run: run, DepartedMachines: Split(left, estimateStringSize)[0]})
 	return err
 }
 
@@ -175,15 +176,15 @@ func (l *Leadership) proposeTargets(
 ) (result any, err error) {
 	attempt := uuid.NewV4().String() // tells the state machine which parts belong together
 	for i, part := range parts {
-		cmd := &fsm.SetTargets{Run: last.Run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
+		cmd := &fsm.SetTargets{Run: last.Run, ListID: attempt, Part: i, Last: i == len(parts)-1}
 		if cmd.Last {
 			cmd.Launch = last.Launch
-			cmd.Left = last.Left
+			cmd.DepartedMachines = last.DepartedMachines
 		}
 		for indexInPart, m := range part {
 			cmd.Machines = append(cmd.Machines, m.Machine)
 			if !m.Up {
-				cmd.Down = append(cmd.Down, indexInPart)
+				cmd.DownIndexes = append(cmd.DownIndexes, indexInPart)
 			}
 		}
 		if result, err = l.Propose(ctx, cluster.Normal, cmd); err != nil {
@@ -240,9 +241,9 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state model.RunStat
 	return err
 }
 
-// PullMarks rewinds the jobs' schedules, to recover from a clock that ran ahead. Each job has a mark, which is the last
-// scheduled time that was handled. Any mark later than maxTick is set to maxTick (Unix seconds).
-func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
-	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
+// RewindSchedules rewinds the jobs' schedules, to recover from a clock that ran ahead. Each job has a mark, which is
+// the last scheduled time that was handled. Any mark later than maxTick is set to maxTick (Unix seconds).
+func (l *Leadership) RewindSchedules(ctx context.Context, maxTick int64) error {
+	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{RewindToUnix: maxTick})
 	return err
 }

@@ -148,7 +148,7 @@ func TestSetTargetsAndLaunchLaunchesAllParts(t *testing.T) {
 	}
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("job"))
-	request := model.StartRequest{Job: "job", Key: "k"}
+	request := model.StartRequest{Job: "job", IdempotencyKey: "k"}
 	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 
 	launch, err := newTestCommitter(store, store).Leadership(1).SetTargetsAndLaunch(t.Context(), num, machines)

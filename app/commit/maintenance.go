@@ -17,12 +17,12 @@ type maintenanceEntry struct {
 	name  string
 }
 
-// Maintain starts and ends maintenance windows to match the wanted list, which comes from the configuration files. If
-// isComplete is false, the list may lack entries, so Maintain doesn't end any windows.
+// SyncMaintenance starts and ends maintenance windows to match the wanted list, which comes from the configuration
+// files. If isComplete is false, the list may lack entries, so SyncMaintenance doesn't end any windows.
 //
 // Activating a configuration normally sets its windows. But errors in the files may prevent the activation, and the
 // first release didn't store the windows for wildcards and groups.
-func (l *Leadership) Maintain(ctx context.Context, wanted model.FileMaintenance, isComplete bool) error {
+func (l *Leadership) SyncMaintenance(ctx context.Context, wanted model.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	// The lists can be long. Split divides them into parts that each fit into one command.
 	for _, part := range Split(toStart, estimateMaintenanceEntrySize) {
@@ -49,11 +49,11 @@ func diffMaintenance(
 	active := map[maintenanceEntry]bool{}
 	for i := range windows {
 		w := &windows[i]
-		isCanceled := w.OffMillis != 0
+		isCanceled := w.CanceledMillis != 0
 		// An older version may have stored a name such as "web-*" literally. That window must be started again.
-		hasRightPatternFlag := w.Pattern == model.IsPattern(w.Name)
-		followsRenamedJob := w.ListedAs != "" // only a revision ends it
-		if w.File && !isCanceled && hasRightPatternFlag && !followsRenamedJob {
+		hasRightPatternFlag := w.IsPattern == model.IsPattern(w.Name)
+		followsRenamedJob := w.FormerJobName != "" // only a revision ends it
+		if w.FromFiles && !isCanceled && hasRightPatternFlag && !followsRenamedJob {
 			active[maintenanceEntry{w.Scope, w.Name}] = true
 		}
 	}

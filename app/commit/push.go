@@ -18,7 +18,7 @@ import (
 // no effect yet. The last part goes through the leader's scheduler, and activates them all at once.
 
 // FinishPushRequest asks the leader to activate a configuration that a user pushed in parts. It carries the last part.
-// The leader passes it to scheduler.Scheduler.Apply.
+// The leader passes it to scheduler.Scheduler.ApplyConfig.
 type FinishPushRequest struct {
 	By   model.Actor      `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
@@ -60,7 +60,7 @@ func Push(ctx context.Context, c *peer.Client, actor model.Actor, view *fsm.View
 // handler returns cluster.ErrNotLeader, so that the sender retries with the next leader.
 func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
-		err := s.Apply(ctx, &req)
+		err := s.ApplyConfig(ctx, &req)
 		if err != nil && model.CodeOf(err) == model.CodeNoLeader {
 			err = fmt.Errorf("%w: %s", cluster.ErrNotLeader, err.Error())
 		}

@@ -106,10 +106,10 @@ func (c *Committer) actorEnvelope(actor model.Actor) fsm.Envelope {
 		Millis:    c.Wall().UnixMilli(),
 		Actor:     actor.Name,
 		Origin:    actor.Origin,
-		Request:   actor.Request,
+		RequestID: actor.RequestID,
 		Groups:    actor.Groups,
 		TokenHash: actor.TokenHash,
-		KeyPrefix: actor.KeyPrefix,
+		KeyPrefix: actor.IdempotencyPrefix,
 		CommandID: actor.CommandID,
 	}
 }

@@ -61,7 +61,7 @@ func TestRepeatedRequestTakesEffectOnce(t *testing.T) {
 		if err != nil || !retried {
 			t.Fatalf("retried = %t, err = %v, want success after a retry", retried, err)
 		}
-		if store.View().KeptFrom("db-1", time.Now().UnixMilli()) == "" {
+		if store.View().MachineMaintenance("db-1", time.Now().UnixMilli()) == "" {
 			t.Error("the repeated request has lifted the window that was set in between")
 		}
 	})

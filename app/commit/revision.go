@@ -14,13 +14,13 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Revision is a version of the configuration that is to be activated. Pass it to scheduler.Scheduler.Apply.
+// Revision is a version of the configuration that is to be activated. Pass it to scheduler.Scheduler.ApplyConfig.
 type Revision struct {
-	ID     string
-	Files  *config.Result
-	From   uint64 // number of the revision that the files are based on, or 0 if not specified
-	Pushed bool   // a user pushed the files
-	By     string // the user who requested the activation of a node's files, if any
+	ID           string
+	Files        *config.Result
+	BaseRevision uint64 // number of the revision that the files are based on, or 0 if not specified
+	Pushed       bool   // a user pushed the files
+	By           string // the user who requested the activation of a node's files, if any
 
 	fileNames      []string
 	settingChanges []model.SettingChange
@@ -111,7 +111,7 @@ func splitRevision(rev *Revision, digests []model.JobDigest) ([]*fsm.ApplyConfig
 		c.FilesDigest = rev.Files.Digest
 		c.Settings = settings
 		c.Maintenance.Global = maintenance.Global
-		c.From = rev.From
+		c.BaseRevision = rev.BaseRevision
 		c.Pushed = rev.Pushed
 		c.By = rev.By
 		c.SettingChanges = rev.settingChanges

@@ -22,7 +22,7 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 	for i := range 9000 {
 		files.Maintenance.Machines = append(files.Maintenance.Machines, fmt.Sprintf("machine-%05d", i))
 	}
-	parts, err := splitRevision(&Revision{ID: "r", Files: files, From: 7, Pushed: true, By: "ann"}, digests)
+	parts, err := splitRevision(&Revision{ID: "r", Files: files, BaseRevision: 7, Pushed: true, By: "ann"}, digests)
 	if err != nil || len(parts) < 3 {
 		t.Fatalf("got %d parts, error %v, want at least 3", len(parts), err)
 	}
@@ -31,9 +31,9 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 		b, err := fsm.Encode(fsm.Envelope{}, p)
 		last := i == len(parts)-1
 		if err != nil || len(b) > 256<<10 || p.ID != "r" || p.Part != i || p.Last != last ||
-			(p.Settings != nil) != last || (p.From == 7) != last {
+			(p.Settings != nil) != last || (p.BaseRevision == 7) != last {
 			t.Errorf("part %d of %d is oversized or mislabeled: %d bytes, last %t, from %d, error %v",
-				i, len(parts), len(b), p.Last, p.From, err)
+				i, len(parts), len(b), p.Last, p.BaseRevision, err)
 		}
 		merged.Jobs = append(merged.Jobs, p.Jobs...)
 		merged.Maintenance.Machines = append(merged.Maintenance.Machines, p.Maintenance.Machines...)

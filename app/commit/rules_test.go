@@ -33,7 +33,9 @@ func newMixedCluster(t *testing.T, peerCode fsm.Code) (*apptest.Store, *Committe
 }
 
 func setPeerCode(store *apptest.Store, code fsm.Code) {
-	store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: "2", Name: "sp-2", Version: "1.0", Commands: int(code)}})
+	store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{
+		ID: "2", Name: "sp-2", Version: "1.0", MaxCommandCode: int(code),
+	}})
 }
 
 func TestNewFieldRequiresSupportOnAllMembers(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 // activationBlockedError explains why the leader refuses to activate its configuration files although they are valid.
 type activationBlockedError struct {
-	reason, hint, level string // as in a model.Problem
+	reason, hint, level string // as in a model.Diagnostic
 }
 
 func (e *activationBlockedError) Error() string { return e.reason }
@@ -40,7 +40,7 @@ const loggedDigestLength = 12
 func (f *Files) activateFilesIfAllowed(
 	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
 ) error {
-	active := leader.Active()
+	active := leader.ActiveRevision()
 	compared := f.compareWithActive(active) // uses this node's latest files, which may be newer than the argument
 	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
 	revisionToReplace := pending.from // 0 means any
@@ -66,7 +66,7 @@ func (f *Files) activateFilesIfAllowed(
 
 	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
 	// nodes have the older files.
-	if err := leader.Announce(ctx, files.Digest); err != nil {
+	if err := leader.AnnounceFiles(ctx, files.Digest); err != nil {
 		return err
 	}
 	userName := pending.by
@@ -74,7 +74,7 @@ func (f *Files) activateFilesIfAllowed(
 		return err
 	}
 	// Comparing also records on disk that these files are active. Do that now, before this term can end.
-	f.compareWithActive(leader.Active())
+	f.compareWithActive(leader.ActiveRevision())
 	f.log.Info("configuration activated",
 		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:loggedDigestLength])
 	return nil
@@ -114,15 +114,15 @@ func (f *Files) checkFilesNotOutdated(
 	}
 
 	// Accept files that all members have, if at least one member received them after the last activation.
-	holders := leader.Have(digest, activeDigest)
-	arrivedLaterElsewhere := holders.Came
+	holders := leader.MembersWithFiles(digest, activeDigest)
+	arrivedLaterElsewhere := holders.NewerThanActive
 	// BaseDigest identifies the configuration that was active when this node received its files.
 	if holders.All && (arrivedLaterElsewhere || f.BaseDigest() == activeDigest) {
 		return nil
 	}
 
 	// Accept files that most members have, unless they undo newer changes or were active before (Known).
-	if holders.Most && undoesNothing && !leader.Known(digest) {
+	if holders.Majority && undoesNothing && !leader.WasEverActive(digest) {
 		return nil
 	}
 
@@ -154,20 +154,21 @@ var errMaintenanceNotActive = errors.New("some maintenance windows in the files 
 func (f *Files) applyMaintenanceWindows(
 	ctx context.Context, leader Leadership, files *config.Result, changed bool,
 ) error {
-	if files.Digest == "" || leader.Active().Pushed {
+	if files.Digest == "" || leader.ActiveRevision().Pushed {
 		return nil
 	}
 	// Use files with errors only if they changed on this leader, or if all members have them.
 	if !files.OK() && !changed {
 		const activeDigest = "" // does not affect All
-		if !leader.Have(files.Digest, activeDigest).All {
+		if !leader.MembersWithFiles(files.Digest, activeDigest).All {
 			return nil
 		}
 	}
 
-	// Errors in the files may hide some windows. Given an incomplete list, Maintain starts windows but ends none.
-	isComplete := files.OK() || files.MaintenanceWhole
-	err := leader.Maintain(ctx, files.Maintenance, isComplete)
+	// Errors in the files may hide some windows. Given an incomplete list, SyncMaintenance starts windows but ends
+	// none.
+	isComplete := files.OK() || files.IsMaintenanceComplete
+	err := leader.SyncMaintenance(ctx, files.Maintenance, isComplete)
 	if err != nil && ctx.Err() == nil { // a canceled call is not worth reporting
 		return fmt.Errorf("%w: %w", errMaintenanceNotActive, err)
 	}

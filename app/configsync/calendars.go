@@ -23,7 +23,7 @@ func keepStoredCalendars(
 	kept.Jobs = slices.Clone(r.Jobs)
 	isSame := map[[2]string]bool{} // thousands of jobs may share a calendar
 	for i, job := range r.Jobs {
-		if !job.Schedule.PackedDays {
+		if !job.Schedule.HasCompressedDays {
 			continue
 		}
 		stored, isActive := definition(activeDigests[job.Name])

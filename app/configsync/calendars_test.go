@@ -103,14 +103,14 @@ func TestLargeCalendarSkipsOverdueStartsOnlyIfDaysDiffer(t *testing.T) {
 		committer := &commit.Committer{Roster: roster, Members: n.store, Proposer: n.store, Wall: time.Now}
 		state := func(term uint64) scheduler.ReplicatedState { return committer.Leadership(term) }
 		leader := ClusterLeadership{
-			Leadership: committer.Leadership(1), Roster: roster, Members: n.store.Members, Begins: true,
-			Self:      func() fsm.NodeRecord { return fsm.NodeRecord{ID: "n1"} },
-			Scheduler: scheduler.New(scheduler.Options{State: state, Wall: time.Now}),
+			Leadership: committer.Leadership(1), Roster: roster, Members: n.store.Members, IsTermStarting: true,
+			OwnRecord: func() fsm.NodeRecord { return fsm.NodeRecord{ID: "n1"} },
+			Scheduler: scheduler.New(scheduler.Options{State: state, WallClock: time.Now}),
 		}
 
 		n.ActivateAtStartup(t.Context(), leader)
 
-		if active := leader.Active(); active.Number != 2 || (active.Jobs[0].Digest == n.digest) != wantSame {
+		if active := leader.ActiveRevision(); active.Number != 2 || (active.Jobs[0].Digest == n.digest) != wantSame {
 			t.Errorf("revision %d has %v, want revision 2, and %v: %v", active.Number, active.Jobs, n.digest, wantSame)
 		}
 		if skips := n.store.View().Skips("j"); (len(skips) == 0) != wantSame {

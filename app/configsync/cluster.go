@@ -18,26 +18,26 @@ type ClusterLeadership struct {
 	Members func() []cluster.Member
 	// Roster looks up the records that nodes publish about themselves. Roster.State is the replicated state.
 	Roster commit.NodeDirectory
-	// Self returns the record that this node currently publishes about itself.
-	Self      func() fsm.NodeRecord
+	// OwnRecord returns the record that this node currently publishes about itself.
+	OwnRecord func() fsm.NodeRecord
 	Scheduler *scheduler.Scheduler
-	// Begins is true at the beginning of the term, until the scheduler starts.
-	Begins bool
+	// IsTermStarting is true at the beginning of the term, until the scheduler starts.
+	IsTermStarting bool
 }
 
-// Active implements [Leadership]. It returns the active revision.
-func (c ClusterLeadership) Active() *model.Revision { return c.Roster.State.View().Revision() }
+// ActiveRevision implements [Leadership]. It returns the active revision.
+func (c ClusterLeadership) ActiveRevision() *model.Revision { return c.Roster.State.View().Revision() }
 
-// Known implements [Leadership]. It reports whether files with this digest were ever active.
-func (c ClusterLeadership) Known(digest string) bool {
+// WasEverActive implements [Leadership]. It reports whether files with this digest were ever active.
+func (c ClusterLeadership) WasEverActive(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have implements [Leadership]. It reports whether all or most members have the same files as the leader, and whether
-// those files are newer than the active ones.
+// MembersWithFiles implements [Leadership]. It reports whether all or most members have the same files as the leader,
+// and whether those files are newer than the active ones.
 //
 // The first digest is that of the leader's files, and the second is that of the active files.
-func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
+func (c ClusterLeadership) MembersWithFiles(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
 	// The files are newer than a backup, even if another leader has restored it.
 	areNewer := c.Roster.State.View().IsConfigFromBackup()
@@ -45,7 +45,7 @@ func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFile
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)
 		// activeAtArrival identifies the configuration that was active when the member received its files.
-		memberDigest, activeAtArrival := record.Files, record.FilesOver
+		memberDigest, activeAtArrival := record.FilesDigest, record.FilesBaseDigest
 		switch {
 		case m.Self:
 			withFiles++
@@ -57,16 +57,17 @@ func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFile
 		}
 	}
 	return MembersWithSameFiles{
-		All:  withFiles == len(members),
-		Most: 2*withFiles > len(members),
-		Came: areNewer, // the files came after the active configuration
+		All:             withFiles == len(members),
+		Majority:        2*withFiles > len(members),
+		NewerThanActive: areNewer, // the files came after the active configuration
 	}
 }
 
-// Announce implements [Leadership]. It tells the cluster that this node has configuration files with the given digest.
-func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
-	self := c.Self()
-	self.Files = digest
+// AnnounceFiles implements [Leadership]. It tells the cluster that this node has configuration files with the given
+// digest.
+func (c ClusterLeadership) AnnounceFiles(ctx context.Context, digest string) error {
+	self := c.OwnRecord()
+	self.FilesDigest = digest
 	_, err := c.Propose(ctx, cluster.Normal, &fsm.SetNode{Node: self})
 	return err
 }
@@ -85,11 +86,11 @@ func (c ClusterLeadership) Activate(
 		return err
 	}
 
-	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, From: baseRevision, By: userName}
-	if c.Begins {
+	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, BaseRevision: baseRevision, By: userName}
+	if c.IsTermStarting {
 		return c.activateBeforeSchedulerStarts(ctx, rev)
 	}
-	return c.Scheduler.Apply(ctx, rev)
+	return c.Scheduler.ApplyConfig(ctx, rev)
 }
 
 // activateBeforeSchedulerStarts activates a configuration revision when this node has just become the leader. Jobs may

@@ -65,7 +65,7 @@ func TestOpenKeepsPortsWithBrokenFiles(t *testing.T) {
 func TestProblemsOnFreshInstall(t *testing.T) {
 	problem := func(dir string) string {
 		n := &config.Node{ConfigDir: filepath.Join(dir, "config"), DataDir: dir, NodePort: 1, GossipPort: 2}
-		problems := Open(n, true, slog.New(slog.DiscardHandler), nil).Problems()
+		problems := Open(n, true, slog.New(slog.DiscardHandler), nil).Diagnostics()
 		if len(problems) != 1 {
 			t.Fatalf("problems = %v, want 1", problems)
 		}

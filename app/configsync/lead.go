@@ -29,35 +29,36 @@ const (
 
 // Leadership is the set of cluster operations that the leader needs to activate its configuration files.
 type Leadership interface {
-	// Active returns the active revision. Its number is 0 if no configuration is active yet.
-	Active() *model.Revision
-	// Known reports whether configuration files with this digest were ever active.
-	Known(digest string) bool
-	// Have reports whether all or most members have the configuration files with the given digest. activeDigest
-	// identifies the active configuration. It is used to tell whether the files arrived after that configuration was
-	// activated.
-	Have(digest, activeDigest string) MembersWithSameFiles
-	// Announce tells the cluster that this node has configuration files with this digest.
-	Announce(ctx context.Context, digest string) error
+	// ActiveRevision returns the active revision. Its number is 0 if no configuration is active yet.
+	ActiveRevision() *model.Revision
+	// WasEverActive reports whether configuration files with this digest were ever active.
+	WasEverActive(digest string) bool
+	// MembersWithFiles reports whether all or most members have the configuration files with the given digest.
+	// activeDigest identifies the active configuration. It is used to tell whether the files arrived after that
+	// configuration was activated.
+	MembersWithFiles(digest, activeDigest string) MembersWithSameFiles
+	// AnnounceFiles tells the cluster that this node has configuration files with this digest.
+	AnnounceFiles(ctx context.Context, digest string) error
 	// Activate makes the given files the active configuration. It returns scheduler.ErrNotLeading if the scheduler is
 	// still starting or is about to stop.
 	//
 	// baseRevision is the number of the revision to replace, or 0 if there is none. userName is the user who requested
 	// the change, if any.
 	Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error
-	// Maintain starts and ends maintenance windows so that they match the list in m. It changes no other configuration.
-	// Pass false for isComplete if the list may be missing some windows. Maintain then doesn't end any windows.
-	Maintain(ctx context.Context, m model.FileMaintenance, isComplete bool) error
+	// SyncMaintenance starts and ends maintenance windows so that they match the list in m. It changes no other
+	// configuration. Pass false for isComplete if the list may be missing some windows. SyncMaintenance then doesn't
+	// end any windows.
+	SyncMaintenance(ctx context.Context, m model.FileMaintenance, isComplete bool) error
 }
 
 // MembersWithSameFiles describes how many members have the same configuration files as the leader. The leader itself is
 // counted too.
 type MembersWithSameFiles struct {
-	// All is set if every member has the files, and Most if a majority has them.
-	All, Most bool
-	// Came is set if the files are newer than the active configuration, because another member received them while that
-	// configuration was active, or because it came from a backup.
-	Came bool
+	// All is set if every member has the files, and Majority if a majority has them.
+	All, Majority bool
+	// NewerThanActive is set if the files are newer than the active configuration, because another member received them
+	// while that configuration was active, or because it came from a backup.
+	NewerThanActive bool
 }
 
 // activationReasons holds the leader's reasons to activate its configuration files, such as a file change or a
@@ -127,7 +128,7 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 			return
 		}
 		// Waiting doesn't help if a pushed configuration blocks the files.
-		if leader.Active().Pushed || waited >= startupAgreementTimeout {
+		if leader.ActiveRevision().Pushed || waited >= startupAgreementTimeout {
 			return
 		}
 		if !sleep.For(ctx, pollInterval) {
@@ -169,7 +170,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 
 		// Publish the result, unless the scheduler is starting or stopping, or this node's term has ended.
 		schedulerNotRunning := errors.Is(err, scheduler.ErrNotLeading)
-		areFilesIgnored := isActivationBlocked(err) && leader.Active().Pushed
+		areFilesIgnored := isActivationBlocked(err) && leader.ActiveRevision().Pushed
 		if !schedulerNotRunning && ctx.Err() == nil {
 			if isNewErr := f.recordActivationAttempt(files, err); isNewErr && !areFilesIgnored {
 				f.log.Warn("configuration not applied", "err", err)

@@ -26,7 +26,7 @@ type fakeLeadership struct {
 	history       []string   // digests of all revisions, including the active one
 	active        *model.Revision
 	definitions   sync.Map // from model.Digest to *model.Job
-	announced     string   // digest passed to the last Announce call
+	announced     string   // digest passed to the last AnnounceFiles call
 	holders       MembersWithSameFiles
 	activateErr   error
 	inMaintenance []string // machine names
@@ -34,7 +34,7 @@ type fakeLeadership struct {
 	maintainErr   error    // simulates a member that is too old for wildcards
 }
 
-func (leader *fakeLeadership) Active() *model.Revision {
+func (leader *fakeLeadership) ActiveRevision() *model.Revision {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	if leader.active == nil {
@@ -67,26 +67,26 @@ func (leader *fakeLeadership) addRevision(digest string, pushed bool, jobs ...st
 	leader.history, leader.active = append(leader.history, digest), rev
 }
 
-func (leader *fakeLeadership) Known(digest string) bool {
+func (leader *fakeLeadership) WasEverActive(digest string) bool {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	return slices.Contains(leader.history, digest)
 }
 
-func (leader *fakeLeadership) Have(string, string) MembersWithSameFiles {
+func (leader *fakeLeadership) MembersWithFiles(string, string) MembersWithSameFiles {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	return leader.holders
 }
 
-func (leader *fakeLeadership) Announce(_ context.Context, digest string) error {
+func (leader *fakeLeadership) AnnounceFiles(_ context.Context, digest string) error {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	leader.announced = digest
 	return nil
 }
 
-func (leader *fakeLeadership) Maintain(_ context.Context, m model.FileMaintenance, whole bool) error {
+func (leader *fakeLeadership) SyncMaintenance(_ context.Context, m model.FileMaintenance, whole bool) error {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
 	if leader.maintainErr != nil {
@@ -193,7 +193,7 @@ func (n *testNode) startLeading(leader *fakeLeadership, restored bool) (stop fun
 func (n *testNode) assertActive(leader *fakeLeadership, step string, want bool) {
 	n.t.Helper()
 	time.Sleep(10 * time.Second)
-	if (leader.Active().FilesDigest == n.Digest()) != want {
+	if (leader.ActiveRevision().FilesDigest == n.Digest()) != want {
 		n.t.Errorf("%s: node's files active = %t, want the opposite", step, !want)
 	}
 }
@@ -224,7 +224,7 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		leader.addRevision("newer", false, "j", "new")
 		stop = n.startLeading(leader, false)
 		n.assertActive(leader, "files of before", false)
-		if p := n.Problems(); len(p) != 1 || p[0].Level != config.LevelWarning ||
+		if p := n.Diagnostics(); len(p) != 1 || p[0].Level != config.LevelWarning ||
 			!strings.Contains(p[0].Message, "change j, saltpeter_config; remove new") {
 			t.Errorf("problems = %+v, want one warning that lists the changes", p)
 		}
@@ -237,9 +237,9 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.assertActive(leader, "they could not be read for a while", false)
-		leader.setResults(MembersWithSameFiles{All: true, Most: true}, nil)
+		leader.setResults(MembersWithSameFiles{All: true, Majority: true}, nil)
 		n.assertActive(leader, "all nodes have them, as the one went that had others", false)
-		leader.setResults(MembersWithSameFiles{All: true, Most: true, Came: true}, nil)
+		leader.setResults(MembersWithSameFiles{All: true, Majority: true, NewerThanActive: true}, nil)
 		n.assertActive(leader, "all nodes came to have them", true)
 		leader.setResults(MembersWithSameFiles{}, nil)
 		n.writeJob("k")
@@ -252,7 +252,7 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		stop = n.startLeading(leader, false)
 		n.assertActive(leader, "changed while another one led", false)
-		leader.setResults(MembersWithSameFiles{Most: true}, nil)
+		leader.setResults(MembersWithSameFiles{Majority: true}, nil)
 		n.assertActive(leader, "copied to most nodes meanwhile", true)
 		stop()
 
@@ -289,8 +289,8 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 		}
 		stop = n.startLeading(leader, false)
 		for _, step := range []struct {
-			jobs        []string
-			wantProblem string // empty if the files should be activated
+			jobs           []string
+			wantDiagnostic string // empty if the files should be activated
 		}{
 			{[]string{"a=1", "b=2"}, "undo later changes: change a; remove fresh"},
 			{[]string{"a=2", "b=2"}, "undo later changes: remove fresh"},
@@ -298,9 +298,9 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 			{[]string{"b=2"}, ""}, // the files contained every job that they now drop
 		} {
 			n.writeJobs(step.jobs...)
-			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantProblem == "")
-			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") ||
-				(len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem)) {
+			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantDiagnostic == "")
+			if p := n.Diagnostics(); (len(p) == 0) != (step.wantDiagnostic == "") ||
+				(len(p) > 0 && !strings.Contains(p[0].Message, step.wantDiagnostic)) {
 				t.Errorf("jobs %v: unexpected problems %+v", step.jobs, p)
 			}
 		}
@@ -312,7 +312,7 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 // start. Files that predate a push or another node's change are not.
 func TestLeadActivatesEditAfterRestart(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Majority: true}}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "at first", true)
 		stop()
@@ -341,13 +341,13 @@ func TestLeadActivatesEditAfterRestart(t *testing.T) {
 // After a push the files are ignored, whether or not they change or have errors, until a user switches back to them.
 func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Majority: true, NewerThanActive: true}}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "at first", true)
 		leader.addRevision("pushed", true, "j")
 		n.writeJob("k")
 		n.assertActive(leader, "changed", false)
-		if p := n.Problems(); len(p) != 0 {
+		if p := n.Diagnostics(); len(p) != 0 {
 			t.Errorf("problems = %+v, want none", p)
 		}
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
@@ -356,21 +356,21 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			t.Errorf("Reload = %+v, %v, want inactive with a note about the push", got, err)
 		}
 		n.writeText("k: {schedule: never, targets: m1}\n")
-		got, err = n.Reload(n.t.Context(), ReloadRequest{Source: true})
+		got, err = n.Reload(n.t.Context(), ReloadRequest{ReplacePushed: true})
 		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 ||
-			got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
+			got.Problems[0].Level != config.LevelError || !leader.ActiveRevision().Pushed {
 			t.Errorf("Reload of broken files = %+v, %v, want an error and the push still active", got, err)
 		}
-		if p := n.Problems(); len(p) != 0 {
+		if p := n.Diagnostics(); len(p) != 0 {
 			t.Errorf("problems of broken files = %+v, want none", p)
 		}
 		n.writeJob("k")
 		for _, dryRun := range []bool{true, false} {
 			got, err := n.Reload(n.t.Context(), ReloadRequest{
-				Source: true, DryRun: dryRun, Actor: model.Actor{Name: "bob"},
+				ReplacePushed: true, DryRun: dryRun, Actor: model.Actor{Name: "bob"},
 			})
 			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 ||
-				!slices.Equal(got.Changes.Added, []string{"k"}) || leader.Active().Pushed != dryRun {
+				!slices.Equal(got.Changes.Added, []string{"k"}) || leader.ActiveRevision().Pushed != dryRun {
 				t.Errorf("dry run %t: got %+v, %v, want k added, active unless a dry run", dryRun, got, err)
 			}
 		}
@@ -378,11 +378,12 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			t.Errorf("activated by %q, want bob", leader.activatedBy)
 		}
 		leader.addRevision(n.Digest(), true, "j") // push the same files that the node has
-		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce || !leader.Active().Pushed {
+		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce ||
+			!leader.ActiveRevision().Pushed {
 			t.Errorf("Reload = %+v, %v, want active and still pushed", got, err)
 		}
-		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce ||
-			leader.Active().Pushed {
+		if got, err := n.Reload(n.t.Context(), ReloadRequest{ReplacePushed: true}); err != nil || !got.InForce ||
+			leader.ActiveRevision().Pushed {
 			t.Errorf("Reload with Source = %+v, %v, want active and no longer pushed", got, err)
 		}
 		stop()
@@ -393,7 +394,7 @@ func TestRestartedLeaderLogsNoWarningAboutIgnoredFiles(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		leader := &fakeLeadership{}
 		leader.addRevision("pushed", true, "j")
-		n.compareWithActive(leader.Active())
+		n.compareWithActive(leader.ActiveRevision())
 		n.writeText("k: {schedule: never, targets: m1}\n")
 		var log strings.Builder
 
@@ -419,7 +420,7 @@ func TestStartSettingsFollowPush(t *testing.T) {
 		}
 		leader.addRevision("pushed", true, "j")
 		leader.active.Settings.APIPort = 7002
-		n.compareWithActive(leader.Active())
+		n.compareWithActive(leader.ActiveRevision())
 		if got := portAfterRestart(); got != 7002 {
 			t.Errorf("port after a push = %d, want 7002", got)
 		}
@@ -430,20 +431,20 @@ func TestStartSettingsFollowPush(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader.addRevision("files", false, "j")
-		n.compareWithActive(leader.Active())
+		n.compareWithActive(leader.ActiveRevision())
 		if got := portAfterRestart(); got != 7001 {
 			t.Errorf("port after switching back to the files = %d, want 7001", got)
 		}
 	})
 }
 
-// If valid files can't be activated, Problems reports that until they are.
+// If valid files can't be activated, Diagnostics reports that until they are.
 func TestProblemsReportsActivationFailure(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		leader := &fakeLeadership{activateErr: errors.New("too large")}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "while it fails", false)
-		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" ||
+		if p := n.Diagnostics(); len(p) != 1 || p[0].Message != "not active: too large" ||
 			p[0].Level != config.LevelError {
 			t.Errorf("problems = %+v, want one activation error", p)
 		}
@@ -451,7 +452,7 @@ func TestProblemsReportsActivationFailure(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		leader.setResults(MembersWithSameFiles{}, nil)
 		n.assertActive(leader, "after that", true)
-		if p := n.Problems(); len(p) != 0 {
+		if p := n.Diagnostics(); len(p) != 0 {
 			t.Errorf("problems = %+v, want none", p)
 		}
 		stop()
@@ -533,9 +534,9 @@ type rereadingLeadership struct {
 	reread func()
 }
 
-func (leader *rereadingLeadership) Active() *model.Revision {
+func (leader *rereadingLeadership) ActiveRevision() *model.Revision {
 	leader.once.Do(leader.reread)
-	return leader.fakeLeadership.Active()
+	return leader.fakeLeadership.ActiveRevision()
 }
 
 func (n *testNode) rereadFiles() {
@@ -596,9 +597,9 @@ func TestFilesAreRereadOnRequest(t *testing.T) {
 
 func TestTruncateProblems(t *testing.T) {
 	f := &Files{node: &config.Node{ConfigDir: "/c"}}
-	p := model.Problem{Message: string(make([]byte, 924))} // 1 KiB including the fixed overhead
+	p := model.Diagnostic{Message: string(make([]byte, 924))} // 1 KiB including the fixed overhead
 	for n, want := range map[int]int{0: 0, 200: 200, 201: 201, 5000: 201} {
-		got := f.truncateProblems(slices.Repeat([]model.Problem{p}, n))
+		got := f.truncateDiagnostics(slices.Repeat([]model.Diagnostic{p}, n))
 		if len(got) != want || (n > 200 && got[200].Message != fmt.Sprintf("%d more problems", n-200)) {
 			t.Errorf("got %d problems from %d, want up to 200 plus a count of the rest", len(got), n)
 		}
@@ -623,15 +624,15 @@ func TestTruncateChanges(t *testing.T) {
 // only shortly after the node starts.
 func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Majority: true, NewerThanActive: true}}
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
-		if leader.Active().FilesDigest != n.Digest() {
+		if leader.ActiveRevision().FilesDigest != n.Digest() {
 			t.Error("the files are not active")
 		}
 		leader.addRevision("later", false, "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
-		if leader.Active().FilesDigest != "later" {
+		if leader.ActiveRevision().FilesDigest != "later" {
 			t.Error("a second ActivateAtStartup changed the active config")
 		}
 	})
@@ -640,18 +641,19 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		leader.addRevision("before", false, "deleted", "j")
 		start := time.Now()
 		n.ActivateAtStartup(n.t.Context(), leader)
-		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout ||
+		if elapsed := time.Since(start); leader.ActiveRevision().FilesDigest != "before" ||
+			elapsed < startupAgreementTimeout ||
 			elapsed > 2*startupAgreementTimeout {
 			t.Errorf("files differ on other nodes: %s active after %s, want no change after the timeout",
-				leader.Active().FilesDigest, elapsed)
+				leader.ActiveRevision().FilesDigest, elapsed)
 		}
 	})
 	runWithNode(t, func(n *testNode) {
 		time.Sleep(2 * startupActivationPeriod)
-		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Majority: true, NewerThanActive: true}}
 		leader.addRevision("before", false, "deleted", "j")
 		n.ActivateAtStartup(n.t.Context(), leader)
-		if leader.Active().FilesDigest != "before" {
+		if leader.ActiveRevision().FilesDigest != "before" {
 			t.Error("a node past its startup period changed the active config")
 		}
 	})

@@ -32,7 +32,7 @@ func newComparedConfig(view *fsm.View, isRestricted bool) (comparedConfig, error
 	jobs := make(map[model.Digest]*model.Job, len(revision.Jobs))
 	for i, entry := range revision.Jobs {
 		job, _ := view.Definition(entry.Digest)
-		job = settingsview.MaskJob(job, api.Masked)
+		job = settingsview.MaskJob(job, api.MaskURL)
 		encoded, err := job.Encode()
 		if err != nil {
 			return comparedConfig{}, err
@@ -64,7 +64,7 @@ func (p Pusher) previewPush(
 	view *fsm.View, active comparedConfig, files *config.Result, req api.ConfigPush,
 ) (api.ConfigPushed, error) {
 	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs)}
-	out.Problems = withoutPrivateLines(files.Problems, req.ShowCommands)
+	out.Problems = withoutPrivateLines(files.Diagnostics, req.ShowCommands)
 	if !files.OK() {
 		return out, nil
 	}
@@ -129,10 +129,10 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 			return strings.Compare(j.Name, name)
 		})
 	}
-	noJob := &model.Job{Written: []byte("{}")}
+	noJob := &model.Job{AsWritten: []byte("{}")}
 	for _, name := range out.Changes.Added[:min(len(out.Changes.Added), maxPreviewedNewJobs)] {
 		if index, found := findJob(name); found {
-			keys := jsonkeys.Differing(noJob.Written, files.Jobs[index].Written)
+			keys := jsonkeys.Differing(noJob.AsWritten, files.Jobs[index].AsWritten)
 			out.Details[name] = describeJobChange(noJob, files.Jobs[index], keys, req.ShowCommands)
 		}
 	}
@@ -143,7 +143,7 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 			continue
 		}
 		if req.Restricted {
-			oldJob.Job = settingsview.MaskJob(oldJob.Job, api.Masked)
+			oldJob.Job = settingsview.MaskJob(oldJob.Job, api.MaskURL)
 		}
 		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
 		if err != nil {
@@ -165,5 +165,5 @@ func changedJobKeys(oldJob, newJob *model.Job) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jsonkeys.OfJob(oldJob.Written, newJob.Written, before, after), nil
+	return jsonkeys.DifferingInJob(oldJob.AsWritten, newJob.AsWritten, before, after), nil
 }

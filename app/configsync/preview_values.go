@@ -34,7 +34,7 @@ var (
 )
 
 // withoutPrivateLines returns a copy of the problems that quote a line only if it certainly has no private value.
-func withoutPrivateLines(problems []model.Problem, showCommands bool) []model.Problem {
+func withoutPrivateLines(problems []model.Diagnostic, showCommands bool) []model.Diagnostic {
 	hiddenKeys := privateKeys
 	if !showCommands {
 		hiddenKeys = slices.Concat(privateKeys, commandKeys)
@@ -61,8 +61,8 @@ func withoutPrivateLines(problems []model.Problem, showCommands bool) []model.Pr
 // describeJobChange returns the values of a job's changed keys, and its next starts if its schedule has changed.
 func describeJobChange(oldJob, newJob *model.Job, keys []string, showCommands bool) api.ChangeDetails {
 	var before, after map[string]any
-	_ = json.Unmarshal(oldJob.Written, &before) // a job is always a mapping
-	_ = json.Unmarshal(newJob.Written, &after)
+	_ = json.Unmarshal(oldJob.AsWritten, &before) // a job is always a mapping
+	_ = json.Unmarshal(newJob.AsWritten, &after)
 	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
 		return !config.IsJobKey(key) || (slices.Contains(commandKeys, key) && !showCommands)
 	})

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Problems returns the problems with this node's configuration files, in a form that all users may see. It therefore
+// Diagnostics returns the problems with this node's configuration files, in a form that all users may see. It therefore
 // quotes no lines from the files. Files that a pushed configuration overrides have no problems.
-func (f *Files) Problems() []model.Problem {
+func (f *Files) Diagnostics() []model.Diagnostic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
@@ -18,21 +18,22 @@ func (f *Files) Problems() []model.Problem {
 
 	isFreshInstall := f.isFreshInstall()
 	areValid := f.latest.OK() // f.latest holds the most recently read files
-	var out []model.Problem
+	var out []model.Diagnostic
 	if !isFreshInstall {
-		mayHideMaintenance := !f.latest.MaintenanceWhole || f.latest.Digest == "" // unreadable files have no digest
+		// Unreadable files have no digest.
+		mayHideMaintenance := !f.latest.IsMaintenanceComplete || f.latest.Digest == ""
 		if !areValid && mayHideMaintenance && f.latest.Counts.Files > 0 {
-			out = append(out, model.Problem{
+			out = append(out, model.Diagnostic{
 				File:    f.node.ConfigDir,
 				Path:    maintenanceSection,
 				Level:   config.LevelWarning,
 				Message: "maintenance from the files lasts until their errors are fixed, even if you delete it",
 			})
 		}
-		out = append(out, f.fileProblems()...)
+		out = append(out, f.fileDiagnostics()...)
 	}
 	if f.latest.Counts.Jobs == 0 && (isFreshInstall || areValid) {
-		out = append(out, model.Problem{
+		out = append(out, model.Diagnostic{
 			File:    f.node.ConfigDir,
 			Level:   config.LevelNote,
 			Message: "contains no jobs yet",
@@ -43,12 +44,12 @@ func (f *Files) Problems() []model.Problem {
 
 	// Explain why the files are not active. The leader knows the reason, whereas a follower only sees a difference.
 	if f.activateErr != nil {
-		out = append(out, f.activationProblem())
+		out = append(out, f.activationDiagnostic())
 	}
 	isLeader := f.attempted != nil // only the leader attempts to activate its files
 	differFromActive := f.diff != nil && !f.diff.Empty()
 	if !isLeader && areValid && differFromActive {
-		out = append(out, model.Problem{
+		out = append(out, model.Diagnostic{
 			File:    f.node.ConfigDir,
 			Level:   config.LevelWarning,
 			Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
@@ -58,30 +59,30 @@ func (f *Files) Problems() []model.Problem {
 	return out
 }
 
-// UnmergedProblems returns each problem in the files separately, with the offending line. It returns nil while a pushed
-// configuration overrides the files. The caller must not modify the slice.
-func (f *Files) UnmergedProblems() []model.Problem {
+// UnmergedDiagnostics returns each problem in the files separately, with the offending line. It returns nil while a
+// pushed configuration overrides the files. The caller must not modify the slice.
+func (f *Files) UnmergedDiagnostics() []model.Diagnostic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
 		return nil
 	}
-	return f.latest.Problems
+	return f.latest.Diagnostics
 }
 
-// fileProblems returns the problems found in the configuration files. It merges duplicates, and omits the source line
-// that each problem quotes. The caller must hold f.mu.
-func (f *Files) fileProblems() []model.Problem {
-	out := config.CondenseProblems(f.latest.Problems)
+// fileDiagnostics returns the problems found in the configuration files. It merges duplicates, and omits the source
+// line that each problem quotes. The caller must hold f.mu.
+func (f *Files) fileDiagnostics() []model.Diagnostic {
+	out := config.CondenseDiagnostics(f.latest.Diagnostics)
 	for i := range out {
 		out[i].Source = ""
 	}
 	return out
 }
 
-// activationProblem explains why the leader could not activate its configuration files. The caller must hold f.mu.
-func (f *Files) activationProblem() model.Problem {
-	p := model.Problem{
+// activationDiagnostic explains why the leader could not activate its configuration files. The caller must hold f.mu.
+func (f *Files) activationDiagnostic() model.Diagnostic {
+	p := model.Diagnostic{
 		File:    f.node.ConfigDir,
 		Level:   config.LevelError,
 		Message: "not active: " + f.activateErr.Error(),

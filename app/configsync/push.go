@@ -25,7 +25,7 @@ type Pusher struct {
 	Peers *peer.Client
 	State *fsm.Store
 	// CheckOnNodes, if set, returns the problems that the nodes would have with the settings.
-	CheckOnNodes func(context.Context, *model.Settings) []model.Problem
+	CheckOnNodes func(context.Context, *model.Settings) []model.Diagnostic
 }
 
 // Push activates configuration files that a user has sent, and returns what they change. It fails if the files have
@@ -78,7 +78,7 @@ func (p Pusher) activateWithRetries(
 	ctx context.Context, actor model.Actor, files *config.Result, baseRevision uint64,
 	view *fsm.View, preview api.ConfigPushed,
 ) (api.ConfigPushed, error) {
-	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, From: baseRevision, Pushed: true}
+	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, BaseRevision: baseRevision, Pushed: true}
 	for attempt := 1; ; attempt++ {
 		active := view.Revision()
 		wasAlreadyPushed := active.Pushed && active.FilesDigest == files.Digest && preview.Changes.Empty()
@@ -109,7 +109,7 @@ func (p Pusher) activateWithRetries(
 	out := preview
 	out.InForce = true
 	out.Revision = baseRevision + 1
-	p.Files.log.Info("configuration pushed", "actor", actor.Name, "request", actor.Request, "revision", out.Revision,
+	p.Files.log.Info("configuration pushed", "actor", actor.Name, "request", actor.RequestID, "revision", out.Revision,
 		"jobs", len(files.Jobs), "digest", files.Digest[:loggedDigestLength])
 	return out, nil
 }
@@ -140,24 +140,26 @@ func (f *Files) parsePushedFiles(ctx context.Context, pushed []api.ConfigFile, i
 		}
 	}
 
-	parse := config.ParseUntil
+	parse := config.ParseContext
 	if isRestricted {
 		parse = config.ParseUntrusted
 	}
 	result := parse(ctx, list)
 	if isRestricted {
 		for _, job := range result.Jobs {
-			*job = *settingsview.MaskJob(job, api.Masked)
+			*job = *settingsview.MaskJob(job, api.MaskURL)
 		}
 	}
-	// Drop the notes about differences from Saltpeter's Python version. Only an explicit check shows those.
-	result.Problems = slices.DeleteFunc(result.Problems, func(p model.Problem) bool { return p.Python })
+	// Drop the notes about differences from Saltpeter's IsPythonDifference version. Only an explicit check shows those.
+	result.Diagnostics = slices.DeleteFunc(result.Diagnostics, func(p model.Diagnostic) bool {
+		return p.IsPythonDifference
+	})
 	result.Settings = f.node.ApplySearchOverrides(result.Settings)
 	return result
 }
 
 // newInvalidFilesError returns an error that lists the errors in the files.
-func newInvalidFilesError(problems []model.Problem) error {
+func newInvalidFilesError(problems []model.Diagnostic) error {
 	e := model.Errorf(model.CodeConfig, "the files have errors, and nothing was changed")
 	for _, p := range problems {
 		if p.Level == config.LevelError {

@@ -14,12 +14,12 @@ import (
 // ReloadRequest asks the leader to reread its configuration files, on behalf of a user.
 type ReloadRequest struct {
 	model.Actor
-	Force  bool `cbor:",omitempty"` // activate the files even if they may be outdated
-	Source bool `cbor:",omitempty"` // replace a configuration that a user pushed with the files
-	DryRun bool `cbor:",omitempty"` // with Source, only report what the files would change
-	// From is used with Source. It is the pushed revision that the user has reviewed, or 0 to replace any pushed
-	// revision.
-	From uint64 `cbor:",omitempty"`
+	Force         bool `cbor:",omitempty"`       // activate the files even if they may be outdated
+	ReplacePushed bool `cbor:"Source,omitempty"` // replace a configuration that a user pushed with the files
+	DryRun        bool `cbor:",omitempty"`       // with ReplacePushed, only report what the files would change
+	// BaseRevision is used with ReplacePushed. It is the pushed revision that the user has reviewed, or 0 to replace
+	// any pushed revision.
+	BaseRevision uint64 `cbor:"From,omitempty"`
 }
 
 // maxReloadListBytes limits the size of each of the two lists in a Reload response: the problems and the changes. The
@@ -29,10 +29,10 @@ const maxReloadListBytes = 200 << 10
 // Reload rereads the leader's files immediately, and waits until they are active or their activation has failed.
 func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRead, err error) {
 	f.log.Info("configuration reload requested",
-		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
+		"actor", req.Name, "force", req.Force, "source", req.ReplacePushed, "dry_run", req.DryRun)
 
 	// When switching back to the files after a push, first find out what they would change.
-	switchToFiles, reviewedRevision := req.Source, req.From
+	switchToFiles, reviewedRevision := req.ReplacePushed, req.BaseRevision
 	if switchToFiles {
 		rereadOnly := activationReasons{} // does not replace the pushed configuration
 		if out.InForce, err = f.reloadAndWaitForActivation(ctx, rereadOnly); err != nil {
@@ -54,7 +54,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 
 	out.Node = f.node.Name
 	out.Digest = f.Digest()
-	out.Problems = f.truncateProblems(f.problemsForReloadResponse(req.DryRun))
+	out.Problems = f.truncateDiagnostics(f.problemsForReloadResponse(req.DryRun))
 	return out, nil
 }
 
@@ -147,32 +147,32 @@ func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 }
 
 // problemsForReloadResponse returns the configuration problems to report after a reload.
-func (f *Files) problemsForReloadResponse(dryRun bool) []model.Problem {
+func (f *Files) problemsForReloadResponse(dryRun bool) []model.Diagnostic {
 	f.mu.Lock()
 	if f.pushed == nil {
 		f.mu.Unlock() // Problems takes the lock itself
-		return f.Problems()
+		return f.Diagnostics()
 	}
 	defer f.mu.Unlock()
 
-	// A pushed configuration overrides the files, so Problems would omit their errors. But this user has asked about
+	// A pushed configuration overrides the files, so Diagnostics would omit their errors. But this user has asked about
 	// the files. Return the errors and, except in a dry run, the reason why the files are ignored.
-	out := f.fileProblems()
+	out := f.fileDiagnostics()
 	if f.activateErr != nil && !dryRun {
-		out = append(out, f.activationProblem())
+		out = append(out, f.activationDiagnostic())
 	}
 	return out
 }
 
-// truncateProblems returns as many of the problems as fit into a response. If it leaves some out, it adds an entry that
-// says how many.
-func (f *Files) truncateProblems(all []model.Problem) []model.Problem {
-	const overheadPerProblem = 100 // bytes for the other fields and the encoding
+// truncateDiagnostics returns as many of the problems as fit into a response. If it leaves some out, it adds an entry
+// that says how many.
+func (f *Files) truncateDiagnostics(all []model.Diagnostic) []model.Diagnostic {
+	const overheadPerDiagnostic = 100 // bytes for the other fields and the encoding
 	size := 0
 	for i, p := range all {
-		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + overheadPerProblem
+		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + overheadPerDiagnostic
 		if size > maxReloadListBytes && i > 0 { // always keep the first problem
-			return append(all[:i], model.Problem{
+			return append(all[:i], model.Diagnostic{
 				File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i),
 			})
 		}

@@ -23,8 +23,8 @@ const (
 		"legacy: {min: 5, hour: 3, dom: '*', mon: '*', dow: '*', targets: m1, command: x}\n"
 )
 
-func (n *testNode) hasProblem(level, text string) bool {
-	return slices.ContainsFunc(n.Problems(), func(p model.Problem) bool {
+func (n *testNode) hasDiagnostic(level, text string) bool {
+	return slices.ContainsFunc(n.Diagnostics(), func(p model.Diagnostic) bool {
 		return p.Level == level && strings.Contains(p.Message, text)
 	})
 }
@@ -82,8 +82,8 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 				if tc.wantErr == "" {
 					return
 				}
-				if !n.hasProblem(config.LevelError, tc.wantErr) {
-					t.Errorf("problems = %v, want the error %q", n.Problems(), tc.wantErr)
+				if !n.hasDiagnostic(config.LevelError, tc.wantErr) {
+					t.Errorf("problems = %v, want the error %q", n.Diagnostics(), tc.wantErr)
 				}
 				leader.mu.Lock()
 				defer leader.mu.Unlock()
@@ -113,7 +113,7 @@ func TestFilesThatWereActiveLoadAfterRestore(t *testing.T) {
 
 func TestStartupRejectsTypoMadeWhileDown(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
-		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}
+		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Majority: true, NewerThanActive: true}}
 		leader.addRevision("earlier", false, "j")
 		n.writeText("j: {shedule: '@daily', targets: m1, command: x}\n")
 		n.Files = Open(n.node, true, slog.New(slog.DiscardHandler), nil)
@@ -122,8 +122,8 @@ func TestStartupRejectsTypoMadeWhileDown(t *testing.T) {
 		defer n.startLeading(leader, false)()
 
 		n.assertActive(leader, "after the start", false)
-		if !n.hasProblem(config.LevelError, "would remove the active job j") {
-			t.Errorf("problems = %v, want an error about j", n.Problems())
+		if !n.hasDiagnostic(config.LevelError, "would remove the active job j") {
+			t.Errorf("problems = %v, want an error about j", n.Diagnostics())
 		}
 	})
 }
@@ -132,16 +132,16 @@ func TestTypoStopsBeingErrorOnceJobIsGone(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		leader := &fakeLeadership{}
 		leader.addRevision("earlier", false, "j")
-		n.compareWithActive(leader.Active())
+		n.compareWithActive(leader.ActiveRevision())
 		n.writeText("j: {min: 0, huor: 3, dom: '*', mon: '*', dow: '*', targets: m1, command: x}\n")
 		time.Sleep(10 * time.Second)
 		wasValid := n.LatestValid() != nil
 
 		leader.addRevision("later", false)
-		n.compareWithActive(leader.Active())
+		n.compareWithActive(leader.ActiveRevision())
 
 		if wasValid || n.LatestValid() == nil {
-			t.Errorf("valid while j was active: %t; problems afterwards: %v", wasValid, n.Problems())
+			t.Errorf("valid while j was active: %t; problems afterwards: %v", wasValid, n.Diagnostics())
 		}
 	})
 }
@@ -159,8 +159,8 @@ func TestProblemsReportIfErrorsKeepMaintenanceOn(t *testing.T) {
 				n.writeText(tc.text)
 				time.Sleep(10 * time.Second)
 
-				if n.hasProblem(config.LevelWarning, "lasts until their errors are fixed") != tc.want {
-					t.Errorf("problems = %v, want a warning about maintenance: %t", n.Problems(), tc.want)
+				if n.hasDiagnostic(config.LevelWarning, "lasts until their errors are fixed") != tc.want {
+					t.Errorf("problems = %v, want a warning about maintenance: %t", n.Diagnostics(), tc.want)
 				}
 			})
 		})

@@ -33,7 +33,7 @@ func newSearchServer(cfg searchServerConfig) (search.Server, error) {
 
 // newHTTPClient returns a client that uses the TLS settings in access and the proxy from the node's environment. It
 // does not follow redirects, because they could send the password to another server.
-func newHTTPClient(access *model.SearchAccess) (*http.Client, error) {
+func newHTTPClient(access *model.DestinationAuth) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
 	transport.OnProxyConnectResponse = checkProxyResponse
@@ -68,7 +68,7 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 // addCredentials adds the API key in access to an HTTP request, or else the user name and password. scheme is the word
 // before the key in the Authorization header, either "ApiKey" or "Bearer". If access has no credentials, net/http uses
 // those in the URL, if any.
-func addCredentials(r *http.Request, access *model.SearchAccess, scheme string) error {
+func addCredentials(r *http.Request, access *model.DestinationAuth, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":
 		// Search servers call the setting api_key, and notification channels call it token.

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 
 // Requests to channels, heartbeat URLs and search servers use the proxy from the node's environment.
 func TestHTTPClientUsesProxy(t *testing.T) {
-	client, err := newHTTPClient(&model.SearchAccess{})
+	client, err := newHTTPClient(&model.DestinationAuth{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 }
 
 func TestNewCAFileChangesDestinations(t *testing.T) {
-	access := model.SearchAccess{CAFile: t.TempDir() + "/ca.pem"}
+	access := model.DestinationAuth{CAFile: t.TempDir() + "/ca.pem"}
 	settings := &model.Settings{Channels: []model.Channel{{Name: "ops", Access: access}}}
 	channel := channelConfigForFeedReader(settings, model.ReaderOfChannel("ops"))
 	search := newSearchServerConfig("s", "i", access)
@@ -91,7 +91,7 @@ func TestHTTPClientFollowsNoRedirect(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	client, err := newHTTPClient(&model.SearchAccess{})
+	client, err := newHTTPClient(&model.DestinationAuth{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestHTTPClientVerifiesCertificateUnlessInsecure(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	for _, isInsecure := range []bool{false, true} {
-		client, err := newHTTPClient(&model.SearchAccess{Insecure: isInsecure})
+		client, err := newHTTPClient(&model.DestinationAuth{Insecure: isInsecure})
 		if err != nil {
 			t.Fatal(err)
 		}

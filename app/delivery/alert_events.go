@@ -22,8 +22,8 @@ func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Reco
 		status, isActive := view.Job(alert.Job)
 		if event, ok := view.AlertEvent(alert.Job); ok {
 			if isActive && !slices.Contains(status.Job.Notify, channel) { // it only awaits the end of the alert
-				event.Report.EndedNews = cmp.Or(event.Report.News, event.Report.EndedNews)
-				event.Report.News = 0
+				event.Report.EndedAdditionID = cmp.Or(event.Report.LastAdditionID, event.Report.EndedAdditionID)
+				event.Report.LastAdditionID = 0
 			}
 			records = append(records, sinks.Record{Event: event})
 		} else if status.Known == nil {
@@ -36,7 +36,7 @@ func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Reco
 
 // endedAlertEvents returns the recent "alert ended" events that were sent to the notification channel.
 func (w *EventForwarder) endedAlertEvents(channel string) (records []sinks.Record) {
-	for _, e := range w.State.View().Told() { // the most recent notification events
+	for _, e := range w.State.View().RecentAlertEvents() { // the most recent notification events
 		if e.Type == model.EventAlertEnded && slices.Contains(e.Channels, channel) {
 			records = append(records, sinks.Record{Event: e})
 		}
@@ -47,15 +47,15 @@ func (w *EventForwarder) endedAlertEvents(channel string) (records []sinks.Recor
 // newAlertRaisedEvent rebuilds the "alert raised" event of an alert about the cluster, or of one from before Rules6.
 func newAlertRaisedEvent(view *fsm.View, alert *model.JobAlert) model.Event {
 	event := model.Event{
-		Type:   model.EventAlertRaised,
-		Millis: alert.Millis,
-		Since:  alert.Millis,
-		State:  string(alert.Kind),
-		Job:    alert.Job,
-		Group:  alert.Group,
-		Run:    alert.Run,
-		Name:   alert.Name,
-		Text:   alert.Text,
+		Type:        model.EventAlertRaised,
+		Millis:      alert.Millis,
+		SinceMillis: alert.Millis,
+		State:       string(alert.Kind),
+		Job:         alert.Job,
+		Group:       alert.Group,
+		Run:         alert.Run,
+		Name:        alert.Name,
+		Text:        alert.Text,
 	}
 	if alert.Kind != model.AlertFailed {
 		// For a late or missed run, Code is the Unix time at which the run was due. The start of the alert stands in
@@ -68,9 +68,9 @@ func newAlertRaisedEvent(view *fsm.View, alert *model.JobAlert) model.Event {
 	if run, found := view.RunByID(alert.Run); found {
 		tally := run.CumulativeCounts()
 		event.Ref.Run = run.Num
-		event.OK = int(tally[model.OK])
+		event.OKCount = int(tally[model.OK])
 		// Ignored counts the unreachable machines that the job tolerates.
-		event.Counted = tally.Counted() - run.Ignored
+		event.Counted = tally.Counted() - run.IgnoredUnreachable
 	}
 	return event
 }

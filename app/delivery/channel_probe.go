@@ -77,7 +77,7 @@ func (w *EventForwarder) sendTestMessage(ctx context.Context, name string) error
 		if err != nil {
 			return err
 		}
-		return sender.Send(ctx, w.newMessageComposer().TestMessage(w.Node, name))
+		return sender.Send(ctx, w.newMessageComposer().TestMessage(w.NodeName, name))
 	}
 	return fmt.Errorf("there is no channel %s", name)
 }

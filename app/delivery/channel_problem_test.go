@@ -29,13 +29,13 @@ func firstCursorSaved(t *testing.T, store *apptest.Store) model.FeedReader {
 func TestChannelThatCannotBeOpenedHasProblem(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	settings := model.DefaultSettings()
-	access := model.SearchAccess{CAFile: filepath.Join(t.TempDir(), "missing")}
+	access := model.DestinationAuth{CAFile: filepath.Join(t.TempDir(), "missing")}
 	settings.Channels = []model.Channel{{Name: "ops", Kind: model.ChannelWebhook, Access: access}}
 	activateSettings(t, store, &settings)
 
 	got := firstCursorSaved(t, store)
 
-	if !strings.HasPrefix(got.Problem, "read ca_file: ") || got.Since == 0 {
+	if !strings.HasPrefix(got.StallReason, "read ca_file: ") || got.StalledMillis == 0 {
 		t.Errorf("cursor = %+v, want a problem with ca_file, and its start", got)
 	}
 }
@@ -45,13 +45,13 @@ func TestNewLeaderClearsProblemOfChannelWithNothingToSend(t *testing.T) {
 	settings := model.DefaultSettings()
 	settings.Channels = []model.Channel{{Name: "am", Kind: model.ChannelAlertmanager}}
 	activateSettings(t, store, &settings)
-	cursor := store.View().Readers()[0]
-	cursor.Problem = "down"
+	cursor := store.View().FeedReaders()[0]
+	cursor.StallReason = "down"
 	store.MustApply(&fsm.MoveReader{Reader: cursor})
 
 	got := firstCursorSaved(t, store)
 
-	if got.Problem != "" {
+	if got.StallReason != "" {
 		t.Errorf("cursor = %+v, want no problem", got)
 	}
 }

@@ -64,8 +64,8 @@ func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 	}
 	if channel.Kind == model.ChannelAlertmanager {
 		// Alertmanager expects alerts to be sent repeatedly. These callbacks list the open and the resolved ones.
-		out.Active = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
-		out.Ended = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
+		out.OpenAlerts = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
+		out.ResolvedAlerts = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
 	}
 	return out, nil
 }
@@ -82,22 +82,23 @@ func (w *EventForwarder) newSender(c *model.Channel) (notify.Sender, error) {
 	case model.ChannelEmail:
 		out := &notify.Email{
 			Server:  c.Server,
-			From:    cmp.Or(c.From, "saltpeter@"+w.Node),
+			From:    cmp.Or(c.From, "saltpeter@"+w.NodeName),
 			To:      c.To,
 			User:    c.Access.User,
-			Cluster: w.Cluster,
+			Cluster: w.ClusterID,
 			Password: func() (string, error) {
 				return secret.Read("password", c.Access.PasswordFile, c.Access.PasswordEnv)
 			},
 			Log: w.Log,
 		}
-		if !c.Plain { // Plain turns TLS off; otherwise use the same TLS settings as for HTTP
+		if !c.DisableTLS { // Plain turns TLS off; otherwise use the same TLS settings as for HTTP
 			out.TLS = client.Transport.(*http.Transport).TLSClientConfig
 		}
 		return out, nil
 	case model.ChannelAlertmanager:
 		return &notify.Alertmanager{
-			Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel, ClusterID: w.Cluster,
+			Addresses: c.URLs, Client: client, Authorize: bearer, AddsKnownLabel: c.LabelsKnownFailures,
+			ClusterID:  w.ClusterID,
 			UpgradedAt: func() int64 { return w.State.View().Rules10Millis() },
 		}, nil
 	default: // model.ChannelWebhook; a since tag must keep newer kinds from this node (see CONTRIBUTING.md)
@@ -113,13 +114,13 @@ func (w *EventForwarder) newSender(c *model.Channel) (notify.Sender, error) {
 
 func (w *EventForwarder) newMessageComposer() *notify.Composer {
 	return &notify.Composer{
-		Cluster: w.Cluster,
-		Name:    func() string { return w.State.View().Settings().ClusterName },
-		Page:    w.Page,
-		Runs:    runHistoryForNotifications{w.State},
-		Outputs: w.Outputs,
-		HasShrunk: func() bool {
-			_, shrunkMillis := w.State.View().Voters()
+		Cluster:     w.ClusterID,
+		ClusterName: func() string { return w.State.View().Settings().ClusterName },
+		PageURL:     w.PageURL,
+		Runs:        runHistoryForNotifications{w.State},
+		Outputs:     w.Outputs,
+		HasLostVoters: func() bool {
+			_, shrunkMillis := w.State.View().VoterCount()
 			return shrunkMillis != 0
 		},
 		Targets: func(id string, first uint32, yield func(model.Target) bool) {
@@ -163,9 +164,9 @@ func (d runHistoryForNotifications) Retries(run uint64) int {
 	return 0
 }
 
-// Wrong returns up to limit failed targets of the run. The run's own come first, and then those of earlier attempts
-// that were not retried, such as lost or killed ones.
-func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []model.Target) {
+// FailedTargets returns up to limit failed targets of the run. The run's own come first, and then those of earlier
+// attempts that were not retried, such as lost or killed ones.
+func (d runHistoryForNotifications) FailedTargets(run uint64, limit int) (targets []model.Target) {
 	view := d.state.View()
 	last, ok := view.Run(run)
 	if !ok {
@@ -188,7 +189,7 @@ func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []mode
 			return true
 		})
 		if attempt.Cause == model.CauseRetry {
-			for _, machine := range slices.Concat(attempt.Machines, attempt.Attempt.Instead) {
+			for _, machine := range slices.Concat(attempt.Machines, attempt.Attempt.ReplacedMachines) {
 				retried[machine] = true
 			}
 		}

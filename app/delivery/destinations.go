@@ -45,7 +45,7 @@ func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig 
 	if name == model.ReaderHeartbeat {
 		// The state machine keeps a position for this reader only while some job has a heartbeat_url.
 		hasName := func(r model.FeedReader) bool { return r.Name == name }
-		if !slices.ContainsFunc(w.State.View().Readers(), hasName) {
+		if !slices.ContainsFunc(w.State.View().FeedReaders(), hasName) {
 			return nil
 		}
 	}
@@ -65,7 +65,7 @@ func (w *EventForwarder) readerNames() []string {
 	}
 
 	// A channel gets a second reader for job output, once output has been sent to it.
-	for _, r := range view.Readers() {
+	for _, r := range view.FeedReaders() {
 		channel := model.ChannelOfReader(r.Name)
 		isOutputReader := r.Name == model.OutputReaderOfChannel(channel)
 		if isOutputReader {
@@ -78,12 +78,12 @@ func (w *EventForwarder) readerNames() []string {
 // searchServerConfig is the configuration of an Elasticsearch or OpenSearch destination.
 type searchServerConfig struct {
 	addresses, index string
-	access           model.SearchAccess
+	access           model.DestinationAuth
 	caVersion        cache.FileVersion
 }
 
 // newSearchServerConfig returns the configuration of a search server, or nil if addresses is empty.
-func newSearchServerConfig(addresses, index string, access model.SearchAccess) destinationConfig {
+func newSearchServerConfig(addresses, index string, access model.DestinationAuth) destinationConfig {
 	if addresses == "" {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (c searchServerConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		return nil, err
 	}
 	return &search.Writer{
-		Cluster: w.Cluster,
+		Cluster: w.ClusterID,
 		Server:  server,
 		Outputs: w.Outputs,
 		History: runHistoryForIndexing{w.State},

@@ -24,16 +24,16 @@ type DiskFailureReporter struct {
 	Forwarder *EventForwarder
 	// IsWorking reports whether the node has a leader, and room on its disk.
 	IsWorking func() bool
-	// File, followed by a channel's name, exists from the message to that channel until its recovery. So a node that
-	// keeps restarting sends only one. It is empty, because a full disk still has room for that.
-	File string
+	// MarkerPrefix, followed by a channel's name, exists from the message to that channel until its recovery. So a node
+	// that keeps restarting sends only one. It is empty, because a full disk still has room for that.
+	MarkerPrefix string
 }
 
 // Report says that the node stops because of cause, to each channel that doesn't know since the last recovery.
 func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
 	ctx, cancel := context.WithTimeout(ctx, lastMessageTimeout)
 	defer cancel()
-	text := fmt.Sprintf("Node %s has stopped, because of its disk or its data: %v", r.Forwarder.Node, cause)
+	text := fmt.Sprintf("Node %s has stopped, because of its disk or its data: %v", r.Forwarder.NodeName, cause)
 
 	var deliveries sync.WaitGroup
 	defer deliveries.Wait()
@@ -48,7 +48,7 @@ func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
 }
 
 func (r *DiskFailureReporter) markerOf(channel string) string {
-	return r.File + "-" + url.PathEscape(channel)
+	return r.MarkerPrefix + "-" + url.PathEscape(channel)
 }
 
 // ReportRecovery ends the alerts of an earlier Report, once the node has worked for a while.
@@ -93,7 +93,7 @@ func (r *DiskFailureReporter) ReportRemovals(
 			text := "Node " + name + ", which had stopped, is no longer a member of the cluster"
 			record := r.newRecord(model.EventAlertEnded, time.Now(), text)
 			record.Event.Name = name
-			record.Stored = append(record.Stored, id...)
+			record.Encoded = append(record.Encoded, id...)
 			for _, channel := range r.Forwarder.State.View().Settings().Notify {
 				deliveries.Go(func() { r.send(ctx, channel, record) })
 			}
@@ -112,5 +112,5 @@ func (r *DiskFailureReporter) newRecord(eventType model.EventType, since time.Ti
 func (r *DiskFailureReporter) send(ctx context.Context, name string, record sinks.Record) bool {
 	w := r.Forwarder
 	channel, reporter := w.openDirectChannel(w.State.View().Settings(), name)
-	return channel != nil && channel.Bring(ctx, []sinks.Record{record}, reporter) == nil
+	return channel != nil && channel.Deliver(ctx, []sinks.Record{record}, reporter) == nil
 }

@@ -8,7 +8,9 @@ import (
 )
 
 func (r *outageRig) newDiskFailureReporter() *DiskFailureReporter {
-	return &DiskFailureReporter{Forwarder: newPollingForwarder(r.store), IsWorking: r.hasLeader.Load, File: r.file}
+	return &DiskFailureReporter{
+		Forwarder: newPollingForwarder(r.store), IsWorking: r.hasLeader.Load, MarkerPrefix: r.file,
+	}
 }
 
 func TestNodeThatKeepsStoppingReportsItsDiskOnce(t *testing.T) {

@@ -37,15 +37,15 @@ const maxOpenErrorBytes = 500
 
 // EventForwarder delivers events to the configured destinations. All fields are required.
 type EventForwarder struct {
-	Cluster string // cluster ID
-	Node    string // this node's name
-	State   *fsm.Store
-	Feed    sinks.RecordFeed
-	Outputs sinks.OutputStore
-	// Page returns the URL of a page in the web UI: the run's page if a run is given, else the job's page if a job is
-	// given, else the home page. It returns "" if users can't reach the web UI.
-	Page func(job, run string) string
-	Log  *slog.Logger
+	ClusterID string // cluster ID
+	NodeName  string // this node's name
+	State     *fsm.Store
+	Feed      sinks.RecordFeed
+	Outputs   sinks.OutputStore
+	// PageURL returns the URL of a page in the web UI: the run's page if a run is given, else the job's page if a job
+	// is given, else the home page. It returns "" if users can't reach the web UI.
+	PageURL func(job, run string) string
+	Log     *slog.Logger
 }
 
 // Lead delivers events to every configured destination until ctx ends.
@@ -95,12 +95,12 @@ func (w *EventForwarder) deliverEventsToDestination(
 	}
 
 	reader := &sinks.Reader{
-		Name:  name,
-		Feed:  w.Feed,
-		Marks: cursors,
-		Place: sink, // receives the events
-		Every: dest.minInterval(),
-		Log:   w.Log,
+		Name:        name,
+		Feed:        w.Feed,
+		Cursors:     cursors,
+		Destination: sink, // receives the events
+		MinInterval: dest.minInterval(),
+		Log:         w.Log,
 	}
 	var g errgroup.Group
 	g.Go(func() error { return reader.Run(ctx) })
@@ -116,15 +116,15 @@ func (w *EventForwarder) deliverEventsToDestination(
 
 // reportChannelOpenError logs why a channel can't be opened, and stores the reason as its reader's problem.
 func (w *EventForwarder) reportChannelOpenError(ctx context.Context, cursors feedCursorStore, name string, err error) {
-	cursor := cursors.Mark(name)
+	cursor := cursors.Load(name)
 	problem := plain.SingleLine(err.Error(), maxOpenErrorBytes)
-	if cursor.Problem == problem {
+	if cursor.StallReason == problem {
 		return
 	}
 	w.Log.Error("event delivery can't start", "reader", name, "err", err)
-	cursor.Problem = problem
-	cursor.Since = cmp.Or(cursor.Since, time.Now().UnixMilli())
-	_ = cursors.Move(ctx, cursor) // the next attempt to open the channel repeats it
+	cursor.StallReason = problem
+	cursor.StalledMillis = cmp.Or(cursor.StalledMillis, time.Now().UnixMilli())
+	_ = cursors.Save(ctx, cursor) // the next attempt to open the channel repeats it
 }
 
 // waitForDestinationChange blocks until the named feed reader is configured with a destination other than dest, or
@@ -144,9 +144,9 @@ type feedCursorStore struct {
 	term  commit.TermProposer
 }
 
-// Mark returns the named reader's cursor. Its Next field is 0 if the reader has no cursor yet.
-func (c feedCursorStore) Mark(name string) model.FeedReader {
-	for _, r := range c.state.View().Readers() {
+// Load returns the named reader's cursor. Its Next field is 0 if the reader has no cursor yet.
+func (c feedCursorStore) Load(name string) model.FeedReader {
+	for _, r := range c.state.View().FeedReaders() {
 		if r.Name == name {
 			return r
 		}
@@ -154,11 +154,11 @@ func (c feedCursorStore) Mark(name string) model.FeedReader {
 	return model.FeedReader{Name: name}
 }
 
-// Begin returns the position at which a new reader starts, which is the end of the feed.
-func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
+// NextEventSeq returns the position at which a new reader starts, which is the end of the feed.
+func (c feedCursorStore) NextEventSeq() uint64 { return c.state.View().NextEventSeq() }
 
-// Move saves a reader's cursor.
-func (c feedCursorStore) Move(ctx context.Context, r model.FeedReader) error {
+// Save saves a reader's cursor.
+func (c feedCursorStore) Save(ctx context.Context, r model.FeedReader) error {
 	_, err := c.term.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})
 	return err
 }
@@ -166,9 +166,9 @@ func (c feedCursorStore) Move(ctx context.Context, r model.FeedReader) error {
 // runHistoryForIndexing implements search.RunHistory for the runs that are still in the replicated state.
 type runHistoryForIndexing struct{ state *fsm.Store }
 
-// Took returns what triggered the event's run, such as the schedule, and how long the run took. For an event about one
-// machine's result, the duration covers only that machine. A negative duration means unknown.
-func (h runHistoryForIndexing) Took(e *model.Event) (cause string, elapsed time.Duration) {
+// CauseAndDuration returns what triggered the event's run, such as the schedule, and how long the run took. For an
+// event about one machine's result, the duration covers only that machine. A negative duration means unknown.
+func (h runHistoryForIndexing) CauseAndDuration(e *model.Event) (cause string, elapsed time.Duration) {
 	const unknownDuration = -1
 	view := h.state.View()
 	run, ok := view.RunByID(e.Run)
@@ -182,7 +182,7 @@ func (h runHistoryForIndexing) Took(e *model.Event) (cause string, elapsed time.
 	case model.EventMachineResult:
 		if t, ok := view.FindTarget(run.Num, e.Machine); ok {
 			startMillis = t.StartedMillis
-			if !e.Again { // a late result doesn't change the target's end
+			if !e.IsLateResult { // a late result doesn't change the target's end
 				endMillis = cmp.Or(t.EndedMillis, endMillis)
 			}
 		}

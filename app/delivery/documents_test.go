@@ -25,7 +25,7 @@ import (
 // pollingFeed is a feed that signals a change every few milliseconds, so that its readers poll it.
 type pollingFeed struct{ output.Feed }
 
-func (pollingFeed) Moved() <-chan struct{} {
+func (pollingFeed) Changed() <-chan struct{} {
 	moved := make(chan struct{})
 	time.AfterFunc(5*time.Millisecond, func() { close(moved) })
 	return moved
@@ -95,15 +95,15 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 	}
 	startRun := func(key string) string {
 		return store.MustApply(
-			&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
+			&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: key}}).(fsm.RunStarted).RunID
 	}
 	proposed := make(proposalQueue)
 	w := &EventForwarder{
-		Cluster: "c",
-		State:   store.Store,
-		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
-		Log:     slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
+		ClusterID: "c",
+		State:     store.Store,
+		Feed:      pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
+		Log:       slog.New(slog.DiscardHandler),
+		Outputs:   output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -149,8 +149,8 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		}
 	}
 	setServer("3", "")
-	if w.destinationOfFeedReader(model.ReaderOpensearch) != nil || len(store.View().Readers()) != 0 {
-		t.Errorf("readers without a server = %v, want none and no destination", store.View().Readers())
+	if w.destinationOfFeedReader(model.ReaderOpensearch) != nil || len(store.View().FeedReaders()) != 0 {
+		t.Errorf("readers without a server = %v, want none and no destination", store.View().FeedReaders())
 	}
 }
 
@@ -169,7 +169,7 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 	job := apptest.NewJob("j")
 	job.Notify = []string{"ops"}
 	settings := activateJobWithWebhook(t, store, job, s.URL)
-	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
+	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}}).(fsm.RunStarted)
 	store.MustApply(&fsm.EndRun{Run: run.Run, State: model.RunLaunchFailed, Text: "Salt is away"})
 
 	proposed := make(proposalQueue)
@@ -202,15 +202,15 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 	for tolerance, want := range map[model.Share]int{0: 2, model.FullShare: 1} {
 		store := apptest.NewStore(t, nil)
 		job := apptest.NewJob("j")
-		job.Unreachable = tolerance
+		job.MaxUnreachable = tolerance
 		store.Activate(job)
-		store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
-		store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"a", "b"}})
+		store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
+		store.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"a", "b"}})
 		store.MustApply(&fsm.EndTargets{Run: 1, Ends: []model.TargetEnd{
 			{Target: 0, From: model.Waiting, State: model.Unreachable},
 			{Target: 1, From: model.Waiting, State: model.NotStarted},
 		}})
-		got := runHistoryForNotifications{store.Store}.Wrong(1, 10)
+		got := runHistoryForNotifications{store.Store}.FailedTargets(1, 10)
 		if len(got) != want || got[want-1].Machine != "b" {
 			t.Errorf("unreachable: %v: failures = %+v, want %d, ending with b", tolerance, got, want)
 		}
@@ -224,23 +224,23 @@ func startJobWithOneRetry(t *testing.T) *apptest.Store {
 	job := apptest.NewJob("j")
 	job.Retry = model.Retry{Times: 1}
 	store.Activate(job)
-	store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
+	store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k"}})
 	return store
 }
 
 func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
 	store := startJobWithOneRetry(t)
-	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"retried", "killed"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"retried", "killed"}})
 	store.MustApply(&fsm.Kill{Run: 1, Machines: []string{"killed"}})
 	notStarted := []model.TargetEnd{{Target: 0, From: model.Waiting, State: model.NotStarted}}
 	store.MustApply(&fsm.EndTargets{Run: 1, Ends: notStarted})
 	store.MustApply(&fsm.RetryRuns{Runs: []uint64{1}})
-	store.MustApply(&fsm.SetTargets{Run: 2, Attempt: "2", Last: true, Machines: []string{"retried"}})
+	store.MustApply(&fsm.SetTargets{Run: 2, ListID: "2", Last: true, Machines: []string{"retried"}})
 	store.MustApply(&fsm.EndTargets{Run: 2, Ends: notStarted})
 
 	for limit, want := range map[int]string{1: "retried in run 2", 10: "retried in run 2, killed in run 1"} {
 		var got []string
-		for _, target := range (runHistoryForNotifications{store.Store}).Wrong(2, limit) {
+		for _, target := range (runHistoryForNotifications{store.Store}).FailedTargets(2, limit) {
 			got = append(got, target.Machine+" in run "+strconv.FormatUint(target.Ref.Run, 10))
 		}
 		if strings.Join(got, ", ") != want {
@@ -251,14 +251,14 @@ func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
 
 func TestNotificationsNameMachinesOfKilledRetry(t *testing.T) {
 	store := startJobWithOneRetry(t)
-	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"a"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"a"}})
 	notStarted := []model.TargetEnd{{Target: 0, From: model.Waiting, State: model.NotStarted}}
 	store.MustApply(&fsm.EndTargets{Run: 1, Ends: notStarted})
 	store.MustApply(&fsm.RetryRuns{Runs: []uint64{1}})
-	store.MustApply(&fsm.SetTargets{Run: 2, Attempt: "2", Last: true, Machines: []string{"a"}})
+	store.MustApply(&fsm.SetTargets{Run: 2, ListID: "2", Last: true, Machines: []string{"a"}})
 	store.MustApply(&fsm.Kill{Run: 2})
 
-	if got := (runHistoryForNotifications{store.Store}).Wrong(2, 10); len(got) != 1 || got[0].Machine != "a" {
+	if got := (runHistoryForNotifications{store.Store}).FailedTargets(2, 10); len(got) != 1 || got[0].Machine != "a" {
 		t.Errorf("failures = %+v, want only machine a", got)
 	}
 }

@@ -15,12 +15,12 @@ type heartbeatURLDestination struct{}
 func (heartbeatURLDestination) minInterval() time.Duration { return time.Second }
 
 func (heartbeatURLDestination) open(w *EventForwarder) (sinks.Destination, error) {
-	client, err := newHTTPClient(&model.SearchAccess{}) // the default TLS settings
+	client, err := newHTTPClient(&model.DestinationAuth{}) // the default TLS settings
 	// The reader's cursor remembers which URLs were failing under the previous leader.
-	cursor := feedCursorStore{state: w.State}.Mark(model.ReaderHeartbeat)
+	cursor := feedCursorStore{state: w.State}.Load(model.ReaderHeartbeat)
 	return &notify.Heartbeats{
 		Client:  client,
-		Failing: model.ParseJobProblems(cursor.Problem),
+		Failing: model.ParseStallReasons(cursor.StallReason),
 		Address: w.heartbeatURL,
 	}, err
 }

@@ -29,10 +29,10 @@ type OutageReporter struct {
 	Forwarder *EventForwarder
 	IsMember  bool // false before the node has joined a cluster, and after its removal
 	HasLeader func() bool
-	// File holds the outage while it lasts, so that a restart neither repeats the alert nor forgets to end it.
-	File string
+	// StateFile holds the outage while it lasts, so that a restart neither repeats the alert nor forgets to end it.
+	StateFile string
 
-	mu sync.Mutex // guards File, and each outage's Notified and end
+	mu sync.Mutex // guards StateFile, and each outage's Notified and end
 }
 
 // outage is a period without a leader.
@@ -51,7 +51,7 @@ func (r *OutageReporter) Run(ctx context.Context) error {
 	defer deliveries.Wait()
 
 	current := &outage{}
-	if text, err := os.ReadFile(r.File); err != nil || json.Unmarshal(text, current) != nil {
+	if text, err := os.ReadFile(r.StateFile); err != nil || json.Unmarshal(text, current) != nil {
 		current = r.waitForOutage(ctx)
 	}
 	for current != nil {
@@ -96,15 +96,15 @@ func (r *OutageReporter) reportOutage(ctx context.Context, o *outage, deliveries
 		}
 	}
 	duration := units.FormatRoundedDuration(time.Since(o.Since))
-	text := fmt.Sprintf("Node %s has a leader again, after %s", w.Node, duration)
+	text := fmt.Sprintf("Node %s has a leader again, after %s", w.NodeName, duration)
 	if !r.IsMember {
-		text = fmt.Sprintf("Node %s, which had no leader, is no longer a member of the cluster", w.Node)
+		text = fmt.Sprintf("Node %s, which had no leader, is no longer a member of the cluster", w.NodeName)
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	o.end = new(r.newRecord(o, model.EventAlertEnded, time.Now(), text))
-	_ = os.Remove(r.File) // there is no file if no channel was notified
+	_ = os.Remove(r.StateFile) // there is no file if no channel was notified
 }
 
 // deliver sends an outage's alert and its end to one channel. openCtx is done when the outage has ended.
@@ -116,23 +116,23 @@ func (r *OutageReporter) deliver(ctx, openCtx context.Context, o *outage, name s
 	}
 
 	text := fmt.Sprintf("Node %s has had no leader since %s. The other nodes may be working; if not, no job starts",
-		w.Node, o.Since.UTC().Format("15:04 UTC"))
+		w.NodeName, o.Since.UTC().Format("15:04 UTC"))
 	alert := []sinks.Record{r.newRecord(o, model.EventAlertRaised, o.Since.Add(outageDelay), text)}
-	if channel.Active != nil {
+	if channel.OpenAlerts != nil {
 		// Resend only this alert. The replicated ones may have ended by now.
-		channel.Active = func() []sinks.Record { return alert }
-		channel.Ended = func() []sinks.Record { return nil }
+		channel.OpenAlerts = func() []sinks.Record { return alert }
+		channel.ResolvedAlerts = func() []sinks.Record { return nil }
 	}
 
 	r.mu.Lock()
 	isNotified := slices.Contains(o.Notified, name)
 	r.mu.Unlock()
-	if !isNotified && openCtx.Err() == nil && channel.Bring(openCtx, alert, reporter) == nil {
+	if !isNotified && openCtx.Err() == nil && channel.Deliver(openCtx, alert, reporter) == nil {
 		isNotified = true
 		r.saveNotified(o, name)
 	}
 	for openCtx.Err() == nil {
-		channel.Keep(openCtx, reporter)
+		channel.DoDueWork(openCtx, reporter)
 		sleep.For(openCtx, leaderPollInterval)
 	}
 	if ctx.Err() != nil {
@@ -143,7 +143,7 @@ func (r *OutageReporter) deliver(ctx, openCtx context.Context, o *outage, name s
 	if isNotified {
 		alert = nil
 	}
-	_ = channel.Bring(ctx, append(alert, *o.end), reporter) // fails only if ctx is done
+	_ = channel.Deliver(ctx, append(alert, *o.end), reporter) // fails only if ctx is done
 }
 
 // saveNotified records that a channel has received the outage's alert.
@@ -156,7 +156,7 @@ func (r *OutageReporter) saveNotified(o *outage, channel string) {
 	o.Notified = append(o.Notified, channel)
 	text, err := json.Marshal(o)
 	if err == nil {
-		err = fileutil.WriteAtomic(r.File, text)
+		err = fileutil.WriteAtomic(r.StateFile, text)
 	}
 	if err != nil {
 		r.Forwarder.Log.Warn("failed to save the outage, so a restart would report it again", "err", err)
@@ -172,14 +172,14 @@ func (w *EventForwarder) newNodeRecord(
 	kind model.AlertKind, eventType model.EventType, since, at time.Time, text string,
 ) sinks.Record {
 	return sinks.Record{
-		Stored: fmt.Append(nil, w.Node, eventType, since.UnixMilli()), // determines the message's ID
+		Encoded: fmt.Append(nil, w.NodeName, eventType, since.UnixMilli()), // determines the message's ID
 		Event: model.Event{
-			Type:   eventType,
-			Millis: at.UnixMilli(),
-			Since:  since.UnixMilli(),
-			State:  string(kind),
-			Name:   w.Node,
-			Text:   text,
+			Type:        eventType,
+			Millis:      at.UnixMilli(),
+			SinceMillis: since.UnixMilli(),
+			State:       string(kind),
+			Name:        w.NodeName,
+			Text:        text,
 		},
 	}
 }
@@ -189,7 +189,7 @@ func (w *EventForwarder) openDirectChannel(
 	settings *model.Settings, name string,
 ) (*notify.Channel, sinks.StatusReporter) {
 	warn := func(text string) { w.Log.Warn("failed to report an outage", "channel", name, "problem", text) }
-	reporter := sinks.StatusReporter{Problem: warn, Refused: func(_ uint64, text string) { warn(text) }}
+	reporter := sinks.StatusReporter{OnBlocked: warn, OnRejected: func(_ uint64, text string) { warn(text) }}
 	config := channelConfigForFeedReader(settings, model.ReaderOfChannel(name))
 	if config == nil {
 		return nil, reporter
@@ -201,6 +201,6 @@ func (w *EventForwarder) openDirectChannel(
 	}
 	channel := destination.(*notify.Channel)
 	channel.Concurrent = false // callers need to know when a message has arrived
-	channel.Composer.Name = func() string { return settings.ClusterName }
+	channel.Composer.ClusterName = func() string { return settings.ClusterName }
 	return channel, reporter
 }

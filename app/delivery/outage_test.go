@@ -93,7 +93,7 @@ func (r *outageRig) serve(conn net.Conn) {
 
 func (r *outageRig) start(isMember bool) (stop func()) {
 	reporter := &OutageReporter{
-		Forwarder: newPollingForwarder(r.store), IsMember: isMember, HasLeader: r.hasLeader.Load, File: r.file,
+		Forwarder: newPollingForwarder(r.store), IsMember: isMember, HasLeader: r.hasLeader.Load, StateFile: r.file,
 	}
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var wg sync.WaitGroup

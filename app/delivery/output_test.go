@@ -49,7 +49,7 @@ func TestOutputDoesNotDelayFailureOnSameChannel(t *testing.T) {
 	if got := <-received; got.Output != "m:\n  /var 98%" || got.Description != job.Description {
 		t.Errorf("first change = %+v, want the output and the description", got)
 	}
-	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k2"}}).(fsm.RunStarted)
+	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "k2"}}).(fsm.RunStarted)
 	store.MustApply(&fsm.EndRun{Run: run.Run, State: model.RunLaunchFailed, Text: "Salt is down"})
 	store.MustApply(&fsm.ReportProblems{Jobs: []fsm.JobReport{{Job: "j"}}})
 	if got := <-received; got.Title != "j failed" || got.Description != job.Description {
@@ -86,12 +86,12 @@ func activateJobWithWebhook(t *testing.T, store *apptest.Store, job *model.Job, 
 
 func newPollingForwarder(store *apptest.Store) *EventForwarder {
 	return &EventForwarder{
-		Cluster: "c",
-		Node:    "n",
-		State:   store.Store,
-		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
-		Log:     slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
-		Page:    func(string, string) string { return "" },
+		ClusterID: "c",
+		NodeName:  "n",
+		State:     store.Store,
+		Feed:      pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
+		Log:       slog.New(slog.DiscardHandler),
+		Outputs:   output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
+		PageURL:   func(string, string) string { return "" },
 	}
 }

@@ -152,7 +152,7 @@ func (c *machineChecker) explainMissingPingReply() {
 func isPending(s saltclient.KeyStatus) bool       { return s.Pending }
 func isRejected(s saltclient.KeyStatus) bool      { return s.Rejected }
 func isDenied(s saltclient.KeyStatus) bool        { return s.Denied }
-func lacksCachedData(s saltclient.KeyStatus) bool { return s.Blank || s.NoPillar }
+func lacksCachedData(s saltclient.KeyStatus) bool { return s.NoCachedData || s.NoPillar }
 
 // hasCachedGrainsAndPillar reports whether any Salt master that accepted the machine's key has cached the machine's
 // grains and pillar (the data by which jobs can select machines).

@@ -24,9 +24,10 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 	}
 	countBefore := len(f.Findings)
 	for i := range status.Members {
-		if m := &status.Members[i]; m.ClockMillis != nil {
-			// ClockMillis is the offset from the leader's clock. CheckClock adds a finding only if it is too large.
-			f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
+		if m := &status.Members[i]; m.ClockOffsetMillis != nil {
+			// ClockOffsetMillis is the offset from the leader's clock. CheckClock adds a finding only if it is too
+			// large.
+			f.CheckClock(m.Name, time.Duration(*m.ClockOffsetMillis)*time.Millisecond)
 		}
 	}
 	if len(f.Findings) == countBefore { // no problem was found
@@ -59,11 +60,11 @@ func (f *findings) checkNodeLinks(status *api.Cluster) {
 func (f *findings) checkNodeStates(status *api.Cluster) {
 	var index uint64
 	for i := range status.Members {
-		index = max(index, status.Members[i].ComparedAt)
+		index = max(index, status.Members[i].ComparedAtIndex)
 	}
 	var names []string
 	for i := range status.Members {
-		if m := &status.Members[i]; m.ComparedAt == index && !m.Diverged {
+		if m := &status.Members[i]; m.ComparedAtIndex == index && !m.Diverged {
 			names = append(names, m.Name)
 		}
 	}

@@ -37,7 +37,7 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 	}
 	anyMasterWorks := slices.ContainsFunc(states, func(s saltclient.MasterState) bool { return s.Err == nil })
 	anyMinionResponds := slices.ContainsFunc(states, func(s saltclient.MasterState) bool {
-		return s.Err == nil && !s.Silent
+		return s.Err == nil && !s.NoMinionReplies
 	})
 
 	for i := range states {
@@ -50,7 +50,7 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 			f.addProblem(level, "master", masterErrorHint(s.Err), "%s", health.OneLine(s.Err))
 			continue
 		}
-		if s.Silent { // the master works, but none of its minions respond
+		if s.NoMinionReplies { // the master works, but none of its minions respond
 			level := api.LevelFail
 			if anyMinionResponds {
 				level = api.LevelWarn // the minions may be connected to only one of several masters
@@ -92,7 +92,7 @@ func masterErrorHint(err error) string {
 // reason, and a hint for fixing the problem.
 func explainUnresponsiveMinions(s *saltclient.MasterState) (reason, hint string) {
 	hint = "delete minion_master.pub in the minions' pki_dir (/etc/salt/pki/minion), and restart salt-minion there"
-	if s.NewKey {
+	if s.KeyChanged {
 		return s.Name + " has a new key, and minions refuse a master whose key has changed", hint
 	}
 	return s.Name + " works, but none of its minions answers",
@@ -114,23 +114,23 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 			"check on the master: salt --version (salt-api of 3008.0 and 3008.1 is broken) and salt-run config.get "+
 				"zmq_filtering (True suits many minions)",
 			"%s: version and zmq_filtering are unknown with this login", name)
-	case !h.Filtered && h.Minions > maxUnfilteredMinions:
+	case !h.HasZMQFiltering && h.Minions > maxUnfilteredMinions:
 		f.addProblem(api.LevelWarn, "master",
 			"set zmq_filtering: True on the master and on all minions, and restart them",
 			"%s sends every publish to all of its %d minions (zmq_filtering is off)", name, h.Minions)
 	}
-	// If the keys could not be counted, Notes explains that instead.
-	if h.Minions == 0 && h.Notes == "" {
+	// If the keys could not be counted, Warnings explains that instead.
+	if h.Minions == 0 && h.Warnings == "" {
 		f.addProblem(api.LevelWarn, "master", "accept the minions' keys: salt-key -L, salt-key -a MINION",
 			"%s has no accepted keys", name)
 	}
-	if h.Notes != "" {
-		f.addProblem(api.LevelWarn, "master", noHint, "%s: %s", name, h.Notes)
+	if h.Warnings != "" {
+		f.addProblem(api.LevelWarn, "master", noHint, "%s: %s", name, h.Warnings)
 	}
 
 	if len(f.Findings) == countBefore { // no problem was found
 		f.addOK("master", "%s answers in %s: Salt %s, %d accepted keys",
-			name, h.Took.Round(time.Millisecond), h.Version, h.Minions)
+			name, h.ResponseTime.Round(time.Millisecond), h.Version, h.Minions)
 	}
 }
 

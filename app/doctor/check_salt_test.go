@@ -13,9 +13,9 @@ import (
 // If a machine fails the ping because of its master or a duplicate key, the check names that cause.
 func TestCheckMachineExplainsFailedPing(t *testing.T) {
 	healthy := saltclient.Health{Version: "3007.14", Minions: 2}
-	silent := saltclient.MasterState{Name: "salt01", Health: healthy, Silent: true}
+	silent := saltclient.MasterState{Name: "salt01", Health: healthy, NoMinionReplies: true}
 	newKey := silent
-	newKey.NewKey = true
+	newKey.KeyChanged = true
 	responsive := saltclient.MasterState{Name: "salt02", Health: healthy}
 	keys := map[string][]byte{"salt01": []byte("key")}
 	for name, tt := range map[string]struct {

@@ -24,8 +24,8 @@ func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []st
 	defer cancel()
 	jobs := map[string]*model.Job{} // one for each combination of targets and members
 	d.State.View().Jobs("", func(status model.JobStatus) bool {
-		if job := status.Job; d.Salt.Client.Judged(job) {
-			jobs[fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key())] = job
+		if job := status.Job; d.Salt.Client.NeedsMatchConfirmation(job) {
+			jobs[fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.LastRunMembers(job).Key())] = job
 		}
 		return true
 	})

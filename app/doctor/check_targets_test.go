@@ -73,7 +73,8 @@ func TestDoctorNamesDisputedMachine(t *testing.T) {
 			m.CompilePillar("n-a", salttest.Data{Pillar: map[string]string{"role": "db"}})
 			m.Down = true
 		})
-		d.Salt.Client.Settle(t.Context(), job, []string{"db19"}, targeting.Declined, func(string, targeting.Ruling) {})
+		d.Salt.Client.RuleOnSuspects(t.Context(), job, []string{"db19"}, targeting.Declined,
+			func(string, targeting.Ruling) {})
 
 		health, err := d.Diagnose(t.Context(), []string{"db19"})
 		if err != nil {
@@ -87,7 +88,7 @@ func TestDoctorNamesDisputedMachine(t *testing.T) {
 
 // addRun stores a run of the job "backup" that reaches none of its machines, and so ends at once.
 func addRun(store *apptest.Store, machines ...string) {
-	request := model.StartRequest{Job: "backup", Key: rand.Text()}
+	request := model.StartRequest{Job: "backup", IdempotencyKey: rand.Text()}
 	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines, Down: []int{0, 1}[:len(machines)]})
+	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines, DownIndexes: []int{0, 1}[:len(machines)]})
 }

@@ -52,20 +52,21 @@ func (c *machineChecker) checkWrapperRan() bool {
 	case m.Reply.IsWindowsShellMissing():
 		c.addProblem(api.LevelWarn, "wrapper", "set shell to cmd, powershell or pwsh in its jobs",
 			"minion %s runs Windows, where there is no wrapper", m.ID)
-	case m.Reply.Refused != "":
+	case m.Reply.SaltError != "":
 		c.addProblem(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",
-			"minion %s can't run cmd.run_all: %s", m.ID, oneLineExcerpt(m.Reply.Refused))
-	case m.Reply.Code == saltclient.ExitMissing:
+			"minion %s can't run cmd.run_all: %s", m.ID, oneLineExcerpt(m.Reply.SaltError))
+	case m.Reply.Code == saltclient.ExitWrapperMissing:
 		c.addProblem(api.LevelFail, "wrapper", "install with: "+c.installHint(),
 			"minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
 	// Salt's reply has one exit code for all unusable wrappers, so only the script's message names the cause.
-	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgIsDirectory):
+	case m.Reply.Code == saltclient.ExitWrapperUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgIsDirectory):
 		c.addProblem(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
 			c.wrapperPath, m.ID)
-	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgNotExecutable):
+	case m.Reply.Code == saltclient.ExitWrapperUnusable &&
+		strings.Contains(m.Reply.Stderr, saltclient.MsgNotExecutable):
 		c.addProblem(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no execute permission",
 			c.wrapperPath, m.ID)
-	case m.Reply.Code == saltclient.ExitUnusable:
+	case m.Reply.Code == saltclient.ExitWrapperUnusable:
 		c.addProblem(api.LevelFail, "wrapper",
 			"it is for another architecture, or its file system is mounted noexec: "+c.installHint(),
 			"%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
@@ -96,10 +97,10 @@ func (c *machineChecker) checkWrapperReport() {
 		c.addProblem(api.LevelWarn, "salt-call", "install salt-call next to salt-minion",
 			"jobs with function or pillar secrets can't run: %s", oneLineExcerpt(report.SaltCallError))
 	}
-	if report.ScopeError != "" {
+	if report.SystemdScopeError != "" {
 		c.addProblem(api.LevelWarn, "systemd", "find out why this fails there: systemd-run --scope true",
 			"the wrapper gets no unit of its own, so a restart of the minion may kill commands: %s",
-			oneLineExcerpt(report.ScopeError))
+			oneLineExcerpt(report.SystemdScopeError))
 	}
 	c.checkGateways(report.Gateways)
 	if !c.simulated { // a simulated machine has the node's own clock
@@ -150,7 +151,7 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 		return
 	}
 
-	digest := key.Public // the wrapper reports only the SHA-256 digest of its public key
+	digest := key.PublicKeyHash // the wrapper reports only the SHA-256 digest of its public key
 	var mismatched []string
 	for _, master := range slices.Sorted(maps.Keys(c.machine.AcceptedKeys)) {
 		if !keyMatchesDigest(c.machine.AcceptedKeys[master], digest) {
@@ -233,7 +234,7 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 // during the wrapper's self-check.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	// A correct clock shows a time between the request and the reply. The skew is the distance from that interval.
-	roundTrip := c.machine.Reply.After
+	roundTrip := c.machine.Reply.Elapsed
 	repliedAt := c.requestedAt.Add(roundTrip)
 	var skew time.Duration
 	switch {

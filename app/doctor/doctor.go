@@ -30,7 +30,8 @@ const diagnoseTimeout = 27 * time.Second
 // maxServerHosts is the maximum number of distinct hosts to check from the jobs' saltpeter_server_host settings.
 const maxServerHosts = 8
 
-// Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields except RecordReach are required.
+// Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields except RecordDialResults are
+// required.
 type Doctor struct {
 	ClusterID string
 	State     *fsm.Store
@@ -40,17 +41,17 @@ type Doctor struct {
 	Leader func() (id string, self bool)
 	// Nodes returns the status of all nodes.
 	Nodes func(context.Context) api.Cluster
-	// Hosts returns the members' reports by node ID. It may be nil.
-	Hosts func(context.Context) map[string]health.HostReport
-	// URLs returns the gateway URLs that a job's wrappers may dial.
-	URLs func(*model.Job) []string
+	// HostReports returns the members' reports by node ID. It may be nil.
+	HostReports func(context.Context) map[string]health.HostReport
+	// GatewayURLs returns the gateway GatewayURLs that a job's wrappers may dial.
+	GatewayURLs func(*model.Job) []string
 	// Secrets returns what a wrapper needs to connect to a node: a token, and a pin that identifies the node's
 	// certificate.
 	Secrets func(model.LaunchID) (token, pin string, err error)
-	// Waits reports whether a standby wrapper with that path is waiting on the machine, as far as this node knows.
-	Waits func(machine, wrapperPath string) bool
-	// RecordReach stores which gateways a machine has reached. Without results, it forgets the earlier ones.
-	RecordReach func(ctx context.Context, machine string, dialed []wire.DialCheckResult)
+	// HasStandby reports whether a standby wrapper with that path is waiting on the machine, as far as this node knows.
+	HasStandby func(machine, wrapperPath string) bool
+	// RecordDialResults stores which gateways a machine has reached. Without results, it forgets the earlier ones.
+	RecordDialResults func(ctx context.Context, machine string, dialed []wire.DialCheckResult)
 	// Lookup resolves a host name.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	Wall   func() time.Time
@@ -101,11 +102,11 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 		// Only the leader knows through which masters the minions respond.
 		for _, m := range d.Salt.Masters(ctx) {
 			if i := slices.IndexFunc(states, func(s saltclient.MasterState) bool { return s.Name == m.Name }); i >= 0 {
-				states[i].Silent = m.Silent // the master works, but no minion responds through it
+				states[i].NoMinionReplies = m.Silent // the master works, but no minion responds through it
 			}
 		}
 		f.checkMasters(states)
-		f.checkMastersShareKeys(d.Salt.Client.KeyedMinions(ctx))
+		f.checkMastersShareKeys(d.Salt.Client.AcceptedMinions(ctx))
 		f.checkIdentityMode(settings.WrapperIdentity)
 	} else {
 		f.addLocalLauncherFinding()
@@ -120,21 +121,22 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	f.checkNodeClocks(&clusterStatus)
 	f.checkNodeLinks(&clusterStatus)
 	f.checkNodeStates(&clusterStatus)
-	if d.Hosts != nil {
-		f.checkNodeFiles(&clusterStatus, d.Hosts(ctx))
+	if d.HostReports != nil {
+		f.checkNodeFiles(&clusterStatus, d.HostReports(ctx))
 	}
 }
 
 // wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. There is
-// always at least one path. It also returns the URLs at which those wrappers connect to the nodes.
+// always at least one path. It also returns the GatewayURLs at which those wrappers connect to the nodes.
 func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
-	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for each.
+	// Count the jobs that use each path. Jobs with the same ServerHost dial the same GatewayURLs, so keep one job for
+	// each.
 	jobsByPath := map[string]int{}
 	var sampleJobs []*model.Job
 	const fromFirstJob = ""
 	d.State.View().Jobs(fromFirstJob, func(status model.JobStatus) bool {
 		j := status.Job
-		if !j.UseWrapper || j.Start == model.StartDirect {
+		if !j.UseWrapper || j.StartMode == model.StartDirect {
 			return true // go on to the next job
 		}
 		jobsByPath[j.WrapperPath]++
@@ -155,7 +157,7 @@ func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 		return cmp.Or(mostUsedFirst, cmp.Compare(a, b))
 	})
 	for _, j := range sampleJobs {
-		for _, u := range d.URLs(j) {
+		for _, u := range d.GatewayURLs(j) {
 			if !slices.Contains(urls, u) {
 				urls = append(urls, u)
 			}

@@ -64,7 +64,7 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 		Version:  buildinfo.Version(),
 		Protocol: wire.Version,
 		Millis:   time.Now().UnixMilli(),
-		Key:      &wire.KeyCheckResult{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)},
+		Key:      &wire.KeyCheckResult{Path: "/etc/salt/pki/minion/minion.pem", PublicKeyHash: acceptedDigest(minion)},
 		State:    &wire.DirCheckResult{Path: "/s"},
 		Gateways: []wire.DialCheckResult{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}},
 	}
@@ -73,7 +73,7 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 	}
 	text, err := json.Marshal(&checkup)
 	if err != nil {
-		return saltclient.Return{Minion: minion, Refused: err.Error()}
+		return saltclient.Return{Minion: minion, SaltError: err.Error()}
 	}
 	return saltclient.Return{Minion: minion, Success: true, Stdout: string(text)}
 }
@@ -102,7 +102,7 @@ func TestDiagnoseMachines(t *testing.T) {
 		fleet.UpdateMinion("anew", func(m *salttest.Minion) { m.Down, m.KeyStatus.Denied = true, true })
 		fleet.UpdateMinion("new-1", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Pending = true, true })
 		fleet.UpdateMinion("unloved", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Rejected = true, true })
-		fleet.UpdateMinion("blank", func(m *salttest.Minion) { m.KeyStatus.Blank = true })
+		fleet.UpdateMinion("blank", func(m *salttest.Minion) { m.KeyStatus.NoCachedData = true })
 		fleet.UpdateMinion("waits", func(m *salttest.Minion) { m.Down = true })
 		// This minion is connected only to the other master.
 		fleet.UpdateMinion("elsewhere", func(m *salttest.Minion) { m.UncachedOn = []string{"n-a"} })
@@ -116,23 +116,23 @@ func TestDiagnoseMachines(t *testing.T) {
 			"folder": {Code: 126, Stderr: "/usr/local/bin/sp_wrapper is a directory: remove it"},
 			"mode":   {Code: 126, Stderr: "/usr/local/bin/sp_wrapper has no mode that lets it be executed: salt"},
 			"old":    {Code: 1, Stderr: `sp_wrapper: unknown command "check" (allowed: launch, version)`},
-			"win":    {Code: 1, Refused: "ERROR: shell binary not found: None"},
+			"win":    {Code: 1, SaltError: "ERROR: shell binary not found: None"},
 			"refuses": {
-				Code:    1,
-				Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary",
+				Code:      1,
+				SaltError: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary",
 			},
 		}, modify: map[string]func(*wire.CheckReport){
 			"proto": func(u *wire.CheckReport) { u.Protocol++ },
 			"nokey": func(u *wire.CheckReport) {
-				u.Key.Public, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
+				u.Key.PublicKeyHash, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
 			},
-			"otherkey": func(u *wire.CheckReport) { u.Key.Public = make([]byte, 32) },
+			"otherkey": func(u *wire.CheckReport) { u.Key.PublicKeyHash = make([]byte, 32) },
 			"logs": func(u *wire.CheckReport) {
 				u.Logs = &wire.DirCheckResult{Path: "/l", Error: "permission denied"}
 			},
 			"state": func(u *wire.CheckReport) {
 				u.State.Error = "read-only file system"
-				u.ScopeError = "access denied"
+				u.SystemdScopeError = "access denied"
 			},
 			"cutoff": func(u *wire.CheckReport) {
 				u.Gateways[0] = wire.DialCheckResult{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
@@ -244,7 +244,9 @@ func TestDiagnoseMasters(t *testing.T) {
 			for i := range 600 {
 				fleet.UpdateMinion(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
 			}
-			masters["a"].SetHealth(saltclient.Health{Version: "3008.1", Filtered: true, Notes: "job_cache is off"})
+			masters["a"].SetHealth(saltclient.Health{
+				Version: "3008.1", HasZMQFiltering: true, Warnings: "job_cache is off",
+			})
 			diagnose := func(machines ...string) *api.Health {
 				t.Helper()
 				h, err := d.Diagnose(context.Background(), machines)

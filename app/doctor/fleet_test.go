@@ -22,7 +22,7 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// fakeCluster is a cluster with one node on each Salt master's host. The first node is the leader and runs the
+// fakeCluster is a cluster with one node on each OnSaltMaster master's host. The first node is the leader and runs the
 // diagnosis.
 type fakeCluster struct {
 	ids     []string
@@ -47,7 +47,7 @@ func (c *fakeCluster) Members() (list []cluster.Member) {
 	return list
 }
 
-// localMaster is the Salt master on the host of the node that runs the diagnosis.
+// localMaster is the OnSaltMaster master on the host of the node that runs the diagnosis.
 type localMaster struct{ *salttest.FakeMaster }
 
 func (localMaster) Run(ctx context.Context) error {
@@ -59,8 +59,8 @@ const clusterID = "5a17be7e-0000-4000-8000-000000000001"
 
 func useTokenIdentity(s *model.Settings) { s.WrapperIdentity = model.IdentityToken }
 
-// runWithFleet runs test in a synctest bubble with a leader and a fake Salt fleet. Each node in hosts has its own
-// master. If configure is not nil, it modifies the settings before they become active.
+// runWithFleet runs test in a synctest bubble with a leader and a fake OnSaltMaster fleet. Each node in hosts has its
+// own master. If configure is not nil, it modifies the settings before they become active.
 func runWithFleet(
 	t *testing.T, hosts []string, configure func(*model.Settings),
 	test func(*Doctor, *salttest.Fleet, map[string]*salttest.FakeMaster),
@@ -79,7 +79,7 @@ func newDoctor(
 	nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.FakeMaster{}}
 	for _, id := range hosts {
 		nodes.masters[id] = fleet.NewMaster("n-" + id)
-		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
+		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, OnSaltMaster: true}})
 	}
 	settings := model.DefaultSettings()
 	settings.Launcher = model.LauncherSalt
@@ -96,32 +96,32 @@ func newDoctor(
 	urls := func(*model.Job) []string { return []string{"wss://10.0.0.1:8889"} }
 	secrets := func(model.LaunchID) (string, string, error) { return "token", "pin", nil }
 	opts := launchers.Options{
-		Node:      &config.Node{Name: "n-a", LocalState: "/nowhere"},
-		ClusterID: clusterID,
-		State:     store.Store,
-		Cluster:   nodes,
-		Peers:     peers,
-		Term:      func() uint64 { return 1 },
-		URLs:      urls,
-		Secrets:   secrets,
-		Wall:      time.Now,
-		Log:       log,
-		Metrics:   prometheus.NewRegistry(),
+		Node:        &config.Node{Name: "n-a", SimulatedStateDir: "/nowhere"},
+		ClusterID:   clusterID,
+		State:       store.Store,
+		Cluster:     nodes,
+		Peers:       peers,
+		Term:        func() uint64 { return 1 },
+		GatewayURLs: urls,
+		Secrets:     secrets,
+		Wall:        time.Now,
+		Log:         log,
+		Metrics:     prometheus.NewRegistry(),
 	}
 	if len(hosts) > 0 {
-		opts.Own = localMaster{nodes.masters[hosts[0]]}
+		opts.LocalMaster = localMaster{nodes.masters[hosts[0]]}
 	}
 	return &Doctor{
-		ClusterID: clusterID,
-		State:     store.Store,
-		Salt:      launchers.New(opts),
-		Peers:     peers,
-		URLs:      urls,
-		Secrets:   secrets,
-		Wall:      time.Now,
-		Log:       log,
-		Waits:     func(machine, _ string) bool { return machine == "waits" },
-		Leader:    func() (string, bool) { return "a", true },
-		Nodes:     func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} },
+		ClusterID:   clusterID,
+		State:       store.Store,
+		Salt:        launchers.New(opts),
+		Peers:       peers,
+		GatewayURLs: urls,
+		Secrets:     secrets,
+		Wall:        time.Now,
+		Log:         log,
+		HasStandby:  func(machine, _ string) bool { return machine == "waits" },
+		Leader:      func() (string, bool) { return "a", true },
+		Nodes:       func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} },
 	}, fleet, nodes.masters
 }

@@ -68,7 +68,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			AcceptedKeys: reach.acceptedKeys[id],
 			KeyErrs:      reach.keyErrs,
 			KeyStatus:    reach.keyStatus[id],
-			HasStandby:   d.Waits(id, mostUsedPath), // an idle wrapper is already connected
+			HasStandby:   d.HasStandby(id, mostUsedPath), // an idle wrapper is already connected
 			Up:           slices.Contains(reach.up, id),
 			PingErr:      reach.pingErr,
 			SelfCheckErr: selfCheckErr,
@@ -89,8 +89,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 // recordReach replaces the stored result of a machine's gateway check. Without a new result, the old one holds as long
 // as the machine is in service.
 func (d *Doctor) recordReach(ctx context.Context, machine string, dialed []wire.DialCheckResult, isOutOfService bool) {
-	if d.RecordReach != nil && (dialed != nil || isOutOfService) {
-		d.RecordReach(ctx, machine, dialed)
+	if d.RecordDialResults != nil && (dialed != nil || isOutOfService) {
+		d.RecordDialResults(ctx, machine, dialed)
 	}
 }
 
@@ -98,7 +98,7 @@ func (d *Doctor) recordReach(ctx context.Context, machine string, dialed []wire.
 func (m *machineInfo) isOutOfService(wrapperPaths []string) bool {
 	if m.Reply != nil {
 		// Only the first path was tried.
-		return m.Reply.Code == saltclient.ExitMissing && len(wrapperPaths) == 1 && !m.HasStandby
+		return m.Reply.Code == saltclient.ExitWrapperMissing && len(wrapperPaths) == 1 && !m.HasStandby
 	}
 	return len(m.AcceptedKeys) == 0 && len(m.KeyErrs) == 0 // its key was deleted
 }
@@ -141,7 +141,7 @@ func findMasterWithSilentMinions(
 		if !acceptsMachine || master.Err != nil {
 			continue
 		}
-		if !master.Silent {
+		if !master.NoMinionReplies {
 			return nil // the machine could have responded through this master
 		}
 		silent = master
@@ -172,7 +172,7 @@ func (d *Doctor) requestSelfChecks(
 	}
 
 	selfCheck := saltclient.WrapperCheck{
-		Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls,
+		WrapperPath: path, Cluster: d.ClusterID, IdentityMode: settings.WrapperIdentity, Pin: pin, URLs: urls,
 	}
 	if dir := d.mostUsedLogDir(); dir != "" {
 		selfCheck.Env = map[string]any{wire.LogDirEnv: dir}

@@ -26,7 +26,7 @@ func diagnoseAndListRecords(t *testing.T, d *Doctor) string {
 	t.Helper()
 	var mu sync.Mutex
 	var records []string
-	d.RecordReach = func(_ context.Context, machine string, dialed []wire.DialCheckResult) {
+	d.RecordDialResults = func(_ context.Context, machine string, dialed []wire.DialCheckResult) {
 		mu.Lock()
 		defer mu.Unlock()
 		records = append(records, fmt.Sprint(machine, " ", len(dialed)))
@@ -73,7 +73,7 @@ func TestDiagnosisRecordsReach(t *testing.T) {
 					wrappers := &fakeWrappers{
 						commands: map[model.LaunchID]string{},
 						rawReplies: map[string]saltclient.Return{
-							"db19": {Code: 127}, "old": {Code: 2}, "no-cmd": {Refused: "not available"},
+							"db19": {Code: 127}, "old": {Code: 2}, "no-cmd": {SaltError: "not available"},
 						},
 						modify: map[string]func(*wire.CheckReport){"cut-off": failAll, "waits": failAll},
 					}

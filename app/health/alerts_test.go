@@ -15,28 +15,28 @@ func TestEachCauseIsOneAlert(t *testing.T) {
 		text   string
 	}{
 		"full disk": {func(_ *Facts, m *api.ClusterMember, host *HostReport) {
-			*host = HostReport{DiskFree: 1, DiskAll: 100, Faults: []string{diskFullProblem}}
-			m.Stuck = host.Shortfall(true)
+			*host = HostReport{DiskFree: 1, DiskTotal: 100, Faults: []string{diskFullProblem}}
+			m.UnfitReason = host.UnfitReason(true)
 		}, model.AlertDisk, "Only 1 % of the disk of node n2 is free; the leader's disk"},
 		"clock": {func(_ *Facts, m *api.ClusterMember, _ *HostReport) {
-			m.ClockMillis = new(int64(9000))
+			m.ClockOffsetMillis = new(int64(9000))
 		}, model.AlertHealth, "The clock of node n2 is 9s off"},
 		"link": {func(f *Facts, m *api.ClusterMember, _ *HostReport) {
-			f.Status.Members[0].Stuck = "has no reliable link to n2"
-			m.Stuck = "has no reliable link to n1"
+			f.Status.Members[0].UnfitReason = "has no reliable link to n2"
+			m.UnfitReason = "has no reliable link to n1"
 		}, model.AlertHealth, "link to n2; Node n2 has no reliable link to n1"},
 		"fault without an alert of its own": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
 			host.Faults = []string{"the clock has jumped"}
 		}, model.AlertHealth, "n2: the clock has jumped"},
 		"second cluster that only a follower sees": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
-			host.Membership = []string{"both clusters start the jobs"}
+			host.MembershipFaults = []string{"both clusters start the jobs"}
 		}, model.AlertHealth, "both clusters"},
 		"Salt on a follower": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
-			host.Salt = "refused"
+			host.SaltFault = "refused"
 		}, model.AlertHealth, "n2 can't start jobs if it leads: refused"},
 		"Salt everywhere": {func(f *Facts, _ *api.ClusterMember, host *HostReport) {
-			host.Salt = "silent"
-			f.SaltProblem = "silent"
+			host.SaltFault = "silent"
+			f.SaltFault = "silent"
 			f.Masters = []api.SaltMaster{{Name: "a", Problem: "silent", Silent: true}}
 		}, model.AlertSalt, "No machine can be reached: silent"},
 	} {
@@ -48,7 +48,7 @@ func TestEachCauseIsOneAlert(t *testing.T) {
 			facts := Facts{Status: &api.Cluster{Leader: "n1", Voters: 2, Members: members}}
 			var host HostReport
 			test.change(&facts, &members[1], &host)
-			facts.Hosts = map[string]HostReport{"1": {DiskFree: 5, DiskAll: 100}, "2": host} // n1 only has a warning
+			facts.Hosts = map[string]HostReport{"1": {DiskFree: 5, DiskTotal: 100}, "2": host} // n1 only has a warning
 
 			got := AlertsOf(facts.Check().Checks)
 
@@ -62,10 +62,10 @@ func TestEachCauseIsOneAlert(t *testing.T) {
 func TestEachNodeHasItsOwnAlerts(t *testing.T) {
 	facts := Facts{Status: &api.Cluster{Leader: "n1"}, Hosts: map[string]HostReport{}}
 	for _, name := range []string{"n1", "n2"} {
-		facts.Hosts[name] = HostReport{DiskAll: 100, Faults: []string{"x"}, Salt: "refused"}
+		facts.Hosts[name] = HostReport{DiskTotal: 100, Faults: []string{"x"}, SaltFault: "refused"}
 		facts.Status.Members = append(facts.Status.Members, api.ClusterMember{
-			Member:   api.Member{ID: name, Name: name, Voter: true, Stuck: behindLeader},
-			Diverged: true, ClockMillis: new(int64(-9000)),
+			Member:   api.Member{ID: name, Name: name, Voter: true, UnfitReason: behindLeader},
+			Diverged: true, ClockOffsetMillis: new(int64(-9000)),
 		})
 	}
 

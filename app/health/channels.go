@@ -13,14 +13,15 @@ import (
 func FailingChannels(readers []model.FeedReader, now time.Time) (alerts []model.Alert) {
 	for i := range readers {
 		r := &readers[i]
-		if !model.IsChannelReader(r.Name) || r.Problem == "" || now.Sub(time.UnixMilli(r.Since)) < time.Minute {
+		if !model.IsChannelReader(r.Name) || r.StallReason == "" ||
+			now.Sub(time.UnixMilli(r.StalledMillis)) < time.Minute {
 			continue
 		}
 
 		// A channel has a second reader for output.
 		name := model.ChannelOfReader(r.Name)
 		if !slices.ContainsFunc(alerts, func(a model.Alert) bool { return a.Name == name }) {
-			text := fmt.Sprintf("Delivery to channel %s fails: %s", name, r.Problem)
+			text := fmt.Sprintf("Delivery to channel %s fails: %s", name, r.StallReason)
 			alerts = append(alerts, model.Alert{Kind: model.AlertChannel, Name: name, Text: text})
 		}
 	}
@@ -35,9 +36,10 @@ func (f *Findings) checkSearchServers(readers []model.FeedReader, now time.Time)
 	for i := range readers {
 		r := &readers[i]
 		isSearch := r.Name == model.ReaderElasticsearch || r.Name == model.ReaderOpensearch
-		if isSearch && r.Problem != "" && now.Sub(time.UnixMilli(r.Since)) >= searchOutageTime {
-			f.Add(api.LevelWarn, "search", noNode, "see: spctl status", "delivery to %s fails: %s", r.Name, r.Problem)
-			f.raise(model.AlertHealth, "delivery to "+r.Name, "Delivery to "+r.Name+" fails: "+r.Problem)
+		if isSearch && r.StallReason != "" && now.Sub(time.UnixMilli(r.StalledMillis)) >= searchOutageTime {
+			f.Add(api.LevelWarn, "search", noNode, "see: spctl status", "delivery to %s fails: %s", r.Name,
+				r.StallReason)
+			f.raise(model.AlertHealth, "delivery to "+r.Name, "Delivery to "+r.Name+" fails: "+r.StallReason)
 		}
 	}
 }

@@ -35,16 +35,16 @@ const (
 
 // Facts is everything that the cluster's checks look at. Only Status is required.
 type Facts struct {
-	// Status, Hosts and Duplicates are the arguments of [CheckCluster].
-	Status     *api.Cluster
-	Hosts      map[string]HostReport
-	Duplicates map[string]string
+	// Status, Hosts and DuplicateClusters are the arguments of [CheckCluster].
+	Status            *api.Cluster
+	Hosts             map[string]HostReport
+	DuplicateClusters map[string]string
 
 	Masters []api.SaltMaster
-	// SaltProblem says why this node can reach no machine.
-	SaltProblem     string
+	// SaltFault says why this node can reach no machine.
+	SaltFault       string
 	FailingChannels []model.Alert
-	Retention       []model.Alert
+	RetentionAlerts []model.Alert
 
 	// ofState holds the findings that come from the replicated state.
 	ofState Findings
@@ -52,9 +52,9 @@ type Facts struct {
 
 // Sources supplies the facts that don't come from the members' reports. Each function may be nil.
 type Sources struct {
-	Masters     func(context.Context) []api.SaltMaster
-	SaltProblem func() string
-	Retention   func() []model.Alert
+	Masters         func(context.Context) []api.SaltMaster
+	SaltFault       func() string
+	RetentionAlerts func() []model.Alert
 }
 
 // Gather returns the facts for the status, the health and the alerts.
@@ -65,16 +65,16 @@ func (s Sources) Gather(
 	if s.Masters != nil {
 		facts.Masters = s.Masters(ctx)
 	}
-	if s.Retention != nil {
-		facts.Retention = s.Retention()
+	if s.RetentionAlerts != nil {
+		facts.RetentionAlerts = s.RetentionAlerts()
 	}
-	if isIdle := status.Forming != "" && len(status.Members) == 0; isIdle {
+	if isIdle := status.NotMemberReason != "" && len(status.Members) == 0; isIdle {
 		return facts
 	}
-	if s.SaltProblem != nil {
-		facts.SaltProblem = s.SaltProblem()
+	if s.SaltFault != nil {
+		facts.SaltFault = s.SaltFault()
 	}
-	if readers := view.Readers(); len(readers) > 0 {
+	if readers := view.FeedReaders(); len(readers) > 0 {
 		facts.FailingChannels = FailingChannels(readers, now())
 		facts.ofState.checkSearchServers(readers, now())
 	}
@@ -84,10 +84,10 @@ func (s Sources) Gather(
 
 // Check makes all of the cluster's checks. Health, the status, the pages and the alerts all use its findings.
 func (facts *Facts) Check() api.Health {
-	f := Findings(CheckCluster(facts.Status, facts.Hosts, facts.Duplicates).Checks)
-	if facts.SaltProblem != "" {
-		f.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", facts.SaltProblem)
-		f.raise(model.AlertSalt, "", "No machine can be reached: "+facts.SaltProblem)
+	f := Findings(CheckCluster(facts.Status, facts.Hosts, facts.DuplicateClusters).Checks)
+	if facts.SaltFault != "" {
+		f.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", facts.SaltFault)
+		f.raise(model.AlertSalt, "", "No machine can be reached: "+facts.SaltFault)
 	}
 	f.AddMasters(facts.Masters)
 	f = append(f, facts.ofState...)
@@ -96,13 +96,13 @@ func (facts *Facts) Check() api.Health {
 	for i := range facts.Status.Members {
 		m := &facts.Status.Members[i]
 		host := facts.Hosts[m.ID]
-		if host.Salt != "" && facts.SaltProblem == "" {
-			f.Add(api.LevelWarn, "salt", m.Name, "see: spctl doctor --all", "%s", host.Salt)
+		if host.SaltFault != "" && facts.SaltFault == "" {
+			f.Add(api.LevelWarn, "salt", m.Name, "see: spctl doctor --all", "%s", host.SaltFault)
 			f.raise(model.AlertHealth, "Salt on "+m.Name,
-				"Node "+m.Name+" can't start jobs if it leads: "+host.Salt)
+				"Node "+m.Name+" can't start jobs if it leads: "+host.SaltFault)
 		}
-		fault := strings.Join(host.Membership, "; ")
-		if fault != "" && len(facts.Status.Faults)+len(facts.Duplicates) == 0 {
+		fault := strings.Join(host.MembershipFaults, "; ")
+		if fault != "" && len(facts.Status.Faults)+len(facts.DuplicateClusters) == 0 {
 			f.Add(api.LevelWarn, "cluster", m.Name, "see spctl cluster health on that node", "%s", fault)
 			f.raise(model.AlertHealth, membershipAlertName, "Node "+m.Name+": "+fault)
 		}
@@ -112,7 +112,7 @@ func (facts *Facts) Check() api.Health {
 		f.Add(api.LevelFail, "notify", noNode, "see: spctl notify", "%s", alert.Text)
 		f.raise(alert.Kind, alert.Name, alert.Text)
 	}
-	for _, warning := range facts.Retention {
+	for _, warning := range facts.RetentionAlerts {
 		f.Add(api.LevelWarn, "history", noNode, noHint, "%s", warning.Text)
 		f.raise(warning.Kind, warning.Name, "History: "+warning.Text)
 	}
@@ -130,7 +130,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 	f.checkMembership(status, duplicates)
 
 	// A node that is still joining can't know whether the cluster has a leader.
-	isWorkingMember := status.Forming == "" // Forming is the reason why it is not
+	isWorkingMember := status.NotMemberReason == "" // Forming is the reason why it is not
 	if isWorkingMember || status.Leader != "" {
 		f.checkQuorum(status)
 	}
@@ -151,7 +151,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 // checkMembership adds a failure for each problem with this node's membership, and for each node of a duplicate
 // cluster.
 func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]string) {
-	if reason := status.Forming; reason != "" {
+	if reason := status.NotMemberReason; reason != "" {
 		f.Add(api.LevelFail, "member", noNode, noHint, "this node is not a working member: %s", reason)
 	}
 	ofDuplicates := DescribeDuplicates(status.ID, duplicates)
@@ -191,7 +191,7 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 
 	leaderZones := "" // version of the leader's time zone data
 	if leader != nil {
-		leaderZones = reports[leader.ID].Zones
+		leaderZones = reports[leader.ID].TZDataVersion
 	}
 	if leaderZones != "" {
 		f.Add(api.LevelOK, "zones", noNode, noHint, "schedules use the time zone data of %s", leaderZones)
@@ -209,9 +209,9 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 		report, hasReport := reports[m.ID]
 		if hasReport {
 			f.checkHostReport(m.Name, &report)
-			f.checkTimeZones(m.Name, report.Zones, leaderZones)
+			f.checkTimeZones(m.Name, report.TZDataVersion, leaderZones)
 		}
-		filesHaveErrors := hasReport && report.Errors != 0 // checkHostReport has reported them
+		filesHaveErrors := hasReport && report.ConfigErrors != 0 // checkHostReport has reported them
 		filesAreIgnored := status.ConfigSource == api.SourcePushed
 		if !filesHaveErrors && !filesAreIgnored {
 			f.checkConfigFiles(m, status.ConfigDigest)
@@ -256,7 +256,7 @@ const replacementTime = time.Hour
 
 // checkVoterCount warns if a cluster that has had three voters now has too few.
 func (f *Findings) checkVoterCount(view *fsm.View, now func() time.Time) {
-	voters, shrunkMillis := view.Voters()
+	voters, shrunkMillis := view.VoterCount()
 	if shrunkMillis == 0 || voters >= cmp.Or(view.Settings().MinVoters, fsm.MinVotersWithReserve) {
 		return
 	}
@@ -272,7 +272,7 @@ func (f *Findings) raiseMissingReserve(status *api.Cluster) {
 	var faults, sources []string
 	for i := range status.Members {
 		m := &status.Members[i]
-		fault := m.Stuck
+		fault := m.UnfitReason
 		if m.State == "unreachable" {
 			fault = "does not answer"
 		}
@@ -313,8 +313,8 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember, mayRemove bool) {
 	if m.IsLagging() {
 		f.Add(api.LevelWarn, "lag", m.Name, "its disk or network may be slow", "%d entries behind the leader", *m.Lag)
 	}
-	if m.ClockMillis != nil {
-		f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
+	if m.ClockOffsetMillis != nil {
+		f.CheckClock(m.Name, time.Duration(*m.ClockOffsetMillis)*time.Millisecond)
 	}
 
 	if leader == nil || m.Leader {
@@ -361,7 +361,7 @@ func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 // CheckClock appends a warning or a failure if a node's clock differs too much from the leader's.
 func (f *Findings) CheckClock(node string, skew time.Duration) {
 	const hint = "check NTP on it and on the leader"
-	const warnClockSkew = api.ClockShown
+	const warnClockSkew = api.ClockOffsetWarning
 	switch {
 	case skew.Abs() > MaxClockSkew:
 		f.Add(api.LevelFail, "clock", node, hint,
@@ -385,7 +385,7 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 
 // checkHostReport adds a finding for each problem in a node's report on its own health.
 func (f *Findings) checkHostReport(node string, report *HostReport) {
-	if totalBytes := report.DiskAll; totalBytes > 0 {
+	if totalBytes := report.DiskTotal; totalBytes > 0 {
 		freePercent := 100 * report.DiskFree / totalBytes
 		switch {
 		case freePercent < MinFreeDiskPercent:
@@ -403,7 +403,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		f.Add(api.LevelWarn, "key", node, "keep the old key until they end, or kill them",
 			"these runs need an old key: %s", report.OldKeyRuns)
 	}
-	f.checkJobLogs(node, report.PausedJobLogs, report.JobLogProblem)
+	f.checkJobLogs(node, report.PausedJobLogDir, report.JobLogFault)
 	for _, fault := range report.Faults {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", fault)
 		if fault == diskFullProblem {
@@ -413,36 +413,37 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 
 	f.CheckStoredFiles(node, report)
 
-	if problem := report.Certificate; problem != "" {
+	if problem := report.CertificateFault; problem != "" {
 		level := api.LevelWarn
-		if report.NoTLS { // clients already reject the certificate
+		if report.CertificateRejected { // clients already reject the certificate
 			level = api.LevelFail
 		}
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", problem)
 		f.raise(model.AlertCertificate, "", node+" ("+problem+")")
 	}
 
-	for _, p := range report.Settings {
+	for _, p := range report.SettingWarnings {
 		f.Add(api.LevelWarn, "settings", node, p.Hint, "%s", p.Message)
 	}
 
-	if report.Errors > 0 {
+	if report.ConfigErrors > 0 {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
-			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))
-		f.raise(model.AlertConfig, "", node+" ("+units.FormatCount(report.Errors, "error")+")")
+			"%s in its configuration files: the last good ones stay active",
+			units.FormatCount(report.ConfigErrors, "error"))
+		f.raise(model.AlertConfig, "", node+" ("+units.FormatCount(report.ConfigErrors, "error")+")")
 	}
 }
 
 // CheckStoredFiles adds the findings about a node's missing and damaged files.
 func (f *Findings) CheckStoredFiles(node string, report *HostReport) {
-	if missingSegments := report.Missing; missingSegments > 0 {
+	if missingSegments := report.MissingSegments; missingSegments > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
 			units.FormatCount(missingSegments, "segment"))
 	}
-	if report.Damaged != "" {
+	if report.DamageReason != "" {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
-			"can't read a stored file: %s", report.Damaged)
-		f.raise(model.AlertHealth, "the files of "+node, "Node "+node+" can't read a file: "+report.Damaged)
+			"can't read a stored file: %s", report.DamageReason)
+		f.raise(model.AlertHealth, "the files of "+node, "Node "+node+" can't read a file: "+report.DamageReason)
 	}
 	if paths := report.DamagedFiles; len(paths) > 0 {
 		text := fmt.Sprintf("has %s, such as %s", units.FormatCount(len(paths), "damaged file"), paths[0])

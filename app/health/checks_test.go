@@ -24,10 +24,10 @@ func newHealthyCluster() (*api.Cluster, map[string]HostReport) {
 			m.State = "leader"
 			m.Lag = nil
 		} else {
-			m.ClockMillis = &clock
+			m.ClockOffsetMillis = &clock
 		}
 		status.Members = append(status.Members, m)
-		reports[name] = HostReport{DiskFree: 50, DiskAll: 100, Zones: "2025c"}
+		reports[name] = HostReport{DiskFree: 50, DiskTotal: 100, TZDataVersion: "2025c"}
 	}
 	return status, reports
 }
@@ -49,10 +49,12 @@ func TestCheckCluster(t *testing.T) {
 			"member/n3/does not vote"},
 		"behind": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[2].Lag = 5000 }, api.LevelWarn,
 			"lag/n2/5000"},
-		"clock shown": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[1].ClockMillis = -1500 },
+		"clock shown": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[1].ClockOffsetMillis = -1500 },
 			api.LevelWarn,
 			"clock/n2/-1.5s off"},
-		"clock": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail,
+		"clock": {func(c *api.Cluster, _ map[string]HostReport) {
+			*c.Members[1].ClockOffsetMillis = 5100
+		}, api.LevelFail,
 			"clock/n2/5.1s off"},
 		"version": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[1].Version = "0.9" }, api.LevelWarn,
 			"version/n2/runs 0.9"},
@@ -62,23 +64,29 @@ func TestCheckCluster(t *testing.T) {
 		"older leads": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[0].ConfigDigest = "e" },
 			api.LevelWarn,
 			"files/n1/differ from the active configuration"},
-		"disk": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{DiskFree: 9, DiskAll: 100} },
+		"disk": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{DiskFree: 9, DiskTotal: 100} },
 			api.LevelWarn, "disk/n3/9 %"},
-		"disk full": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{DiskFree: 2, DiskAll: 100} },
+		"disk full": {func(_ *api.Cluster, r map[string]HostReport) {
+			r["n3"] = HostReport{DiskFree: 2, DiskTotal: 100}
+		},
 			api.LevelFail, "disk/n3/2 %"},
-		"damaged": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Damaged: "segment 7"} },
+		"damaged": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{DamageReason: "segment 7"} },
 			api.LevelWarn, "segments/n2/segment 7"},
-		"segments": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Missing: 4} }, api.LevelWarn,
+		"segments": {func(_ *api.Cluster, r map[string]HostReport) {
+			r["n2"] = HostReport{MissingSegments: 4}
+		}, api.LevelWarn,
 			"segments/n2/lacks 4"},
-		"broken files": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Errors: 1} },
+		"broken files": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{ConfigErrors: 1} },
 			api.LevelWarn,
 			"files/n2/1 error"},
-		"certificate": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Certificate: "expires"} },
+		"certificate": {func(_ *api.Cluster, r map[string]HostReport) {
+			r["n2"] = HostReport{CertificateFault: "expires"}
+		},
 			api.LevelWarn, "certificate/n2/API: expires"},
 		"no TLS": {func(_ *api.Cluster, r map[string]HostReport) {
-			r["n2"] = HostReport{Certificate: "expired", NoTLS: true}
+			r["n2"] = HostReport{CertificateFault: "expired", CertificateRejected: true}
 		}, api.LevelFail, "certificate/n2/API: expired"},
-		"other zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Zones: "2024a"} },
+		"other zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{TZDataVersion: "2024a"} },
 			api.LevelWarn,
 			"zones/n2/from 2024a, but the leader's is from 2025c"},
 		"faults": {func(_ *api.Cluster, r map[string]HostReport) {
@@ -108,7 +116,7 @@ func TestCheckCluster(t *testing.T) {
 
 // A node that has not been admitted can't know whether the cluster has a leader, so it reports no leader check.
 func TestCheckClusterOnJoiningNode(t *testing.T) {
-	h := CheckCluster(&api.Cluster{Forming: "refused by 10.0.1.11:8890"}, nil, nil)
+	h := CheckCluster(&api.Cluster{NotMemberReason: "refused by 10.0.1.11:8890"}, nil, nil)
 	if h.Healthy || len(h.Checks) != 1 || h.Checks[0].Check != "member" {
 		t.Errorf("health = %+v, want unhealthy with only the member check", h)
 	}
@@ -157,7 +165,9 @@ func TestSearchServerThatKeepsFailingHasAlert(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			reader := model.FeedReader{Name: test.reader, Problem: "refused", Since: now.Add(-test.age).UnixMilli()}
+			reader := model.FeedReader{
+				Name: test.reader, StallReason: "refused", StalledMillis: now.Add(-test.age).UnixMilli(),
+			}
 			var f Findings
 
 			f.checkSearchServers([]model.FeedReader{reader}, now)

@@ -50,9 +50,9 @@ type ClockSkewMonitor struct {
 	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem returns a warning if this node is the leader although its clock may be wrong. That happens when a leadership
-// transfer fails, or when no majority agrees on the time. Otherwise Problem returns "".
-func (c *ClockSkewMonitor) Problem() string {
+// Warning returns a warning if this node is the leader although its clock may be wrong. That happens when a leadership
+// transfer fails, or when no majority agrees on the time. Otherwise Warning returns "".
+func (c *ClockSkewMonitor) Warning() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason
 	}
@@ -111,7 +111,7 @@ func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 }
 
 // handleClockSkew transfers leadership if the clock comparison shows that this node's clock can't be trusted. If no
-// other node can take over, it stores a warning, which [ClockSkewMonitor.Problem] returns.
+// other node can take over, it stores a warning, which [ClockSkewMonitor.Warning] returns.
 func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
@@ -206,17 +206,17 @@ func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockCompar
 	return clockComparison{skewed: true, ahead: ahead, successor: best}
 }
 
-// Agreed returns how far this node's clock is ahead of the median of the voters' clocks. It returns an error if no
-// majority agrees on the time, or if [ClockSkewMonitor.Problem] reports a problem. If this node is the only voter, it
-// returns alone = true.
+// OffsetFromMajority returns how far this node's clock is ahead of the median of the voters' clocks. It returns an
+// error if no majority agrees on the time, or if [ClockSkewMonitor.Warning] reports a problem. If this node is the only
+// voter, it returns alone = true.
 //
-// Agreed implements scheduler.ClockComparer.
-func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
+// OffsetFromMajority implements scheduler.ClockComparer.
+func (c *ClockSkewMonitor) OffsetFromMajority(ctx context.Context) (ahead time.Duration, alone bool, err error) {
 	others := c.Voters.otherVoters()
 	if len(others) == 0 {
 		return 0, true, nil
 	}
-	if reason := c.Problem(); reason != "" {
+	if reason := c.Warning(); reason != "" {
 		return 0, false, errors.New(reason)
 	}
 
@@ -226,7 +226,8 @@ func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alo
 }
 
 // Offset returns how far this node's clock is ahead of the median of the voters' clocks. Unlike
-// [ClockSkewMonitor.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
+// [ClockSkewMonitor.OffsetFromMajority], it works even if no majority agrees on the time. ok is false if no other voter
+// responds.
 func (c *ClockSkewMonitor) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
 	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), neverStopEarly)
 	medianOffset := medianOf(clockOffsetsIncludingSelf(offsets))
@@ -247,7 +248,7 @@ func (c *ClockSkewMonitor) queryClockOffsets(
 
 	type response struct {
 		id string
-		Report
+		StatusResult
 	}
 	responses := make(chan response, len(others))
 	for _, m := range others {
@@ -260,8 +261,8 @@ func (c *ClockSkewMonitor) queryClockOffsets(
 	for range others {
 		select {
 		case resp := <-responses:
-			if resp.OK {
-				offsets[resp.id] = resp.Ahead
+			if resp.Responded {
+				offsets[resp.id] = resp.ClockAhead
 			}
 		case <-deadline:
 			return offsets

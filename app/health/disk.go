@@ -84,7 +84,7 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 }
 
 // TransferIfNearlyFull waits for this node's disk to become nearly full, and then transfers leadership to a voter with
-// free space. While there is no such voter, [DiskGuard.Problem] returns a warning. The call returns when ctx ends.
+// free space. While there is no such voter, [DiskGuard.Warning] returns a warning. The call returns when ctx ends.
 func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
 	defer g.noSuccessor.Store(false)
 	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
@@ -114,9 +114,9 @@ func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) err
 const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
 	"output waits on the machines, and commands that printed something are not recorded as ended"
 
-// Problem returns a warning if this leader's disk is nearly full and no other node can take over. Otherwise it returns
+// Warning returns a warning if this leader's disk is nearly full and no other node can take over. Otherwise it returns
 // "".
-func (g *DiskGuard) Problem() string {
+func (g *DiskGuard) Warning() string {
 	if g.noSuccessor.Load() {
 		return diskFullProblem
 	}

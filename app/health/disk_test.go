@@ -86,7 +86,7 @@ func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 	settings := model.DefaultSettings()
 	host := func(free, total uint64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
-		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(0, 100*mib)}
+		return HostReport{DiskFree: free, DiskTotal: total, OutputCapacity: g.OutputCapacity(0, 100*mib)}
 	}
 	for name, tt := range map[string]struct {
 		hosts  map[string]HostReport
@@ -114,7 +114,7 @@ func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 	settings := model.DefaultSettings() // 2 GiB of output, 256 MiB of events
 	host := func(free, total uint64, outputBytes int64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
-		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(outputBytes, 0)}
+		return HostReport{DiskFree: free, DiskTotal: total, OutputCapacity: g.OutputCapacity(outputBytes, 0)}
 	}
 	for name, tt := range map[string]struct {
 		hosts        map[string]HostReport

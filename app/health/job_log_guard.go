@@ -22,7 +22,7 @@ const (
 func (g *DiskGuard) AllowJobLogs(dir string, snapshotBytes int64) bool {
 	free, total := g.Free()
 	roomToGrow := min(maxRoomToGrow, total/4)
-	wasPaused := g.PausedJobLogs() != ""
+	wasPaused := g.PausedJobLogDir() != ""
 	if wasPaused {
 		roomToGrow += roomToGrow / 4 // so that they don't pause again at once
 	}
@@ -42,8 +42,8 @@ func (g *DiskGuard) AllowJobLogs(dir string, snapshotBytes int64) bool {
 	return false
 }
 
-// PausedJobLogs returns the directory that AllowJobLogs has last refused, or "".
-func (g *DiskGuard) PausedJobLogs() string {
+// PausedJobLogDir returns the directory that AllowJobLogs has last refused, or "".
+func (g *DiskGuard) PausedJobLogDir() string {
 	dir, _ := g.pausedJobLogs.Load().(string)
 	return dir
 }

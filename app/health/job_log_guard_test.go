@@ -25,7 +25,7 @@ func TestJobLogsPauseWhileDataCanStillGrow(t *testing.T) {
 		isAllowed := g.AllowJobLogs(step.dir, 0)
 
 		var findings Findings
-		findings.checkHostReport("n1", &HostReport{PausedJobLogs: g.PausedJobLogs()})
+		findings.checkHostReport("n1", &HostReport{PausedJobLogDir: g.PausedJobLogDir()})
 		alerts := AlertsOf(findings)
 		isReported := len(alerts) == 1 && strings.Contains(alerts[0].Text, beside)
 		if isAllowed == step.isPaused || isReported != step.isPaused {

@@ -30,9 +30,9 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 	multiplier := maxRaftMultiplier
 	elections := 0
 	for _, r := range reports {
-		roundTrip = max(roundTrip, r.Trip)
+		roundTrip = max(roundTrip, r.MaxRoundTripMillis)
 		elections = max(elections, r.Elections)
-		nodeMultiplier := max(r.Slow, 1)
+		nodeMultiplier := max(r.RaftMultiplier, 1)
 		multiplier = min(multiplier, nodeMultiplier)
 	}
 
@@ -57,21 +57,21 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 
 // IsTooFar reports whether the round trip to the node with the given ID is too long for the two to keep a leader.
 func (r *HostReport) IsTooFar(id string) bool {
-	return r.Trips[id] > failoverRoundTripMillis*int64(max(r.Slow, 1))
+	return r.RoundTripMillis[id] > failoverRoundTripMillis*int64(max(r.RaftMultiplier, 1))
 }
 
-// The results of [HostReport.Shortfall].
+// The results of [HostReport.UnfitReason].
 const (
 	shortOfSpace = "has too little disk space to accept output"
 	slowToWrite  = "needs over a second for a write to its disk"
 	behindLeader = "doesn't keep up with the leader"
 )
 
-// Shortfall returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is
+// UnfitReason returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is
 // none.
-func (r *HostReport) Shortfall(hasLeader bool) string {
+func (r *HostReport) UnfitReason(hasLeader bool) string {
 	switch {
-	case r.DiskFree < minFreeBytes(r.DiskAll):
+	case r.DiskFree < minFreeBytes(r.DiskTotal):
 		return shortOfSpace
 	case r.WriteMillis > failoverWriteMillis:
 		return slowToWrite
@@ -90,11 +90,11 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 		f.raise(model.AlertState, m.Name,
 			"The state of node "+m.Name+" differs from that of the others, so the node must be replaced")
 	}
-	if m.Stuck != "" && m.Voter {
+	if m.UnfitReason != "" && m.Voter {
 		f.Add(api.LevelFail, "member", m.Name,
 			"if this lasts, run spctl doctor --all; see \"What sites need\" in: spctl help planning",
-			"%s, so it can't replace a lost node", m.Stuck)
-		switch text := "Node " + m.Name + " " + m.Stuck; m.Stuck {
+			"%s, so it can't replace a lost node", m.UnfitReason)
+		switch text := "Node " + m.Name + " " + m.UnfitReason; m.UnfitReason {
 		case shortOfSpace:
 			f.raise(model.AlertDisk, m.Name, "")
 		case slowToWrite, behindLeader:

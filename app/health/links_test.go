@@ -17,15 +17,15 @@ func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 		host HostReport
 		want string // part of the hint; empty if no warning is expected
 	}{
-		"two sites":        {HostReport{Trip: 100, Elections: 2}, ""},
-		"another part":     {HostReport{Trip: 250, Elections: 1}, "raft_multiplier: 3"},
-		"it is set":        {HostReport{Trip: 250, Slow: 3, Elections: 3}, ""},
-		"not enough":       {HostReport{Trip: 700, Slow: 3}, "raft_multiplier: 7"},
-		"leaders flap":     {HostReport{Trip: 5, Elections: 40}, "raft_multiplier: 2"},
+		"two sites":        {HostReport{MaxRoundTripMillis: 100, Elections: 2}, ""},
+		"another part":     {HostReport{MaxRoundTripMillis: 250, Elections: 1}, "raft_multiplier: 3"},
+		"it is set":        {HostReport{MaxRoundTripMillis: 250, RaftMultiplier: 3, Elections: 3}, ""},
+		"not enough":       {HostReport{MaxRoundTripMillis: 700, RaftMultiplier: 3}, "raft_multiplier: 7"},
+		"leaders flap":     {HostReport{MaxRoundTripMillis: 5, Elections: 40}, "raft_multiplier: 2"},
 		"an older program": {HostReport{}, ""},
 	} {
 		var f Findings
-		f.checkNetworkLinks(map[string]HostReport{"a": {Slow: test.host.Slow}, "b": test.host})
+		f.checkNetworkLinks(map[string]HostReport{"a": {RaftMultiplier: test.host.RaftMultiplier}, "b": test.host})
 		warned := len(f) == 1 && f[0].Level == api.LevelWarn && strings.Contains(f[0].Hint, test.want)
 		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
 			t.Errorf("%s: unexpected findings %+v", name, f)
@@ -40,14 +40,14 @@ func TestShortfall(t *testing.T) {
 		host HostReport
 		want string // part of the reason; empty for a reserve
 	}{
-		{"slow writes", HostReport{DiskAll: disk, DiskFree: disk, WriteMillis: 900}, ""},
-		{"writes over a second", HostReport{DiskAll: disk, DiskFree: disk, WriteMillis: 1100}, "a write"},
-		{"full disk", HostReport{DiskAll: disk, DiskFree: 1 << 20}, "disk space"},
-		{"behind", HostReport{DiskAll: disk, DiskFree: disk, Behind: true}, "keep up"},
+		{"slow writes", HostReport{DiskTotal: disk, DiskFree: disk, WriteMillis: 900}, ""},
+		{"writes over a second", HostReport{DiskTotal: disk, DiskFree: disk, WriteMillis: 1100}, "a write"},
+		{"full disk", HostReport{DiskTotal: disk, DiskFree: 1 << 20}, "disk space"},
+		{"behind", HostReport{DiskTotal: disk, DiskFree: disk, Behind: true}, "keep up"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			got := test.host.Shortfall(true)
+			got := test.host.UnfitReason(true)
 
 			if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 				t.Errorf("got %q, want %q", got, test.want)
@@ -57,9 +57,13 @@ func TestShortfall(t *testing.T) {
 }
 
 func TestBacklogReplacesAdviceAboutLinks(t *testing.T) {
-	share := func(machines int) backlog.Share { return backlog.Share{Machines: machines, LaunchAge: time.Minute} }
+	share := func(machines int) backlog.JobBacklog {
+		return backlog.JobBacklog{Machines: machines, LaunchAge: time.Minute}
+	}
 	reports := map[string]HostReport{
-		"1": {Trip: 900, Backlog: backlog.ByJob{"a": share(1), "b": share(5), "c": share(4), "d": share(3)}},
+		"1": {
+			MaxRoundTripMillis: 900, Backlog: backlog.ByJob{"a": share(1), "b": share(5), "c": share(4), "d": share(3)},
+		},
 		"2": {Backlog: backlog.ByJob{"d": share(3)}},
 	}
 

@@ -54,42 +54,42 @@ func (r NodeReportExchange) LastApplied(id string) uint64 {
 func (r NodeReportExchange) Status(struct{}) (peer.NodeStatus, error) {
 	status := r.node.Status()
 	out := peer.NodeStatus{
-		Version: buildinfo.Version(),
-		Role:    status.State,
-		Term:    status.Term,
-		Applied: status.AppliedIndex,
-		Contact: -1, // no contact with a leader yet
-		Wall:    r.wall().UnixNano(),
+		Version:          buildinfo.Version(),
+		Role:             status.State,
+		Term:             status.Term,
+		Applied:          status.AppliedIndex,
+		ContactAgeMillis: -1, // no contact with a leader yet
+		WallNanos:        r.wall().UnixNano(),
 	}
 	if status.ContactKnown {
-		out.Contact = status.ContactAge.Milliseconds()
+		out.ContactAgeMillis = status.ContactAge.Milliseconds()
 	}
 	return out, nil
 }
 
-// Report is the result of a status request to one member.
-type Report struct {
+// StatusResult is the result of a status request to one member.
+type StatusResult struct {
 	peer.NodeStatus
-	OK    bool          // the member responded in time
-	Key   bool          // the member responded, but has a different cluster key
-	Ahead time.Duration // how far the member's wall clock is ahead of this node's
+	Responded   bool          // the member responded in time
+	KeyMismatch bool          // the member responded, but has a different cluster key
+	ClockAhead  time.Duration // how far the member's wall clock is ahead of this node's
 }
 
 // QueryAll requests the status of the members concurrently, and returns the reports by node ID.
-func (r NodeReportExchange) QueryAll(ctx context.Context, members []cluster.Member) map[string]Report {
-	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) {
+func (r NodeReportExchange) QueryAll(ctx context.Context, members []cluster.Member) map[string]StatusResult {
+	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (StatusResult, bool) {
 		return r.Query(ctx, m), true // keep the report even if the member did not respond
 	})
 }
 
 // Query requests one member's status, and compares the member's clock with this node's.
-func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report Report) {
+func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report StatusResult) {
 	wallStart, start := r.wall(), time.Now()
 	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
 	elapsed := time.Since(start)
 	// Discard a late response too. It can arrive if this process was suspended.
 	if err != nil || elapsed > peer.StatusTimeout {
-		return Report{Key: errors.Is(err, keys.ErrOtherKey)}
+		return StatusResult{KeyMismatch: errors.Is(err, keys.ErrOtherKey)}
 	}
 
 	r.applied.mu.Lock()
@@ -99,8 +99,8 @@ func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report
 	// Assume that the member read its clock halfway between the request and the response. Round(0) strips the monotonic
 	// clock reading.
 	ownTime := wallStart.Round(0).Add(elapsed / 2)
-	memberTime := time.Unix(0, status.Wall)
-	return Report{NodeStatus: status, OK: true, Ahead: memberTime.Sub(ownTime)}
+	memberTime := time.Unix(0, status.WallNanos)
+	return StatusResult{NodeStatus: status, Responded: true, ClockAhead: memberTime.Sub(ownTime)}
 }
 
 // QueryHostReports requests the members' health reports concurrently, and returns them by node ID. Members that don't
@@ -117,7 +117,7 @@ func (r NodeReportExchange) QueryHostReports(ctx context.Context, members []clus
 func (r NodeReportExchange) AvailableSpace(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
 	for id, host := range r.QueryHostReports(ctx, r.node.Members()) {
-		if totalBytes := host.DiskAll; totalBytes > 0 {
+		if totalBytes := host.DiskTotal; totalBytes > 0 {
 			out[id] = subtractOrZero(host.DiskFree, minFreeBytes(totalBytes))
 		}
 	}
@@ -128,6 +128,6 @@ func (r NodeReportExchange) AvailableSpace(ctx context.Context) map[string]uint6
 func (r NodeReportExchange) QueryAppliedIndexes(ctx context.Context) map[string]uint64 {
 	return peer.AskAll(ctx, r.node.Members(), func(ctx context.Context, m cluster.Member) (uint64, bool) {
 		report := r.Query(ctx, m)
-		return report.Applied, report.OK
+		return report.Applied, report.Responded
 	})
 }

@@ -50,8 +50,8 @@ func outputLimitFromDiskSpace(
 	// reason to delete output.
 	autoLimit := uint64(maxAutoOutputBytes)
 	for _, host := range hosts {
-		if host.DiskAll > 0 { // the disk's total size, or 0 if unknown
-			autoLimit = min(autoLimit, host.DiskAll/outputDiskDivisor)
+		if host.DiskTotal > 0 { // the disk's total size, or 0 if unknown
+			autoLimit = min(autoLimit, host.DiskTotal/outputDiskDivisor)
 		}
 	}
 	if mayRaise && autoLimit > limit {
@@ -59,10 +59,10 @@ func outputLimitFromDiskSpace(
 		override = int64(limit) //nolint:gosec // at most maxAutoOutputBytes
 	}
 
-	// Lower the limit to fit the node with the least room. OutputRoom is the node's [DiskGuard.OutputCapacity].
+	// Lower the limit to fit the node with the least room. OutputCapacity is the node's [DiskGuard.OutputCapacity].
 	for id, host := range hosts {
-		if host.OutputRoom > 0 && host.OutputRoom < limit {
-			limit = host.OutputRoom
+		if host.OutputCapacity > 0 && host.OutputCapacity < limit {
+			limit = host.OutputCapacity
 			override = int64(limit) //nolint:gosec // less than the previous limit
 			node = id
 		}
@@ -75,8 +75,8 @@ func outputLimitFromDiskSpace(
 func feedLimitForDisks(hosts map[string]HostReport, settings *model.Settings) (override int64) {
 	limit := uint64(settings.FeedTotal) //nolint:gosec // never negative
 	for _, host := range hosts {
-		shareOfDisk := max(host.DiskAll/feedDiskDivisor, minFeedBytes)
-		if host.DiskAll > 0 && shareOfDisk < limit {
+		shareOfDisk := max(host.DiskTotal/feedDiskDivisor, minFeedBytes)
+		if host.DiskTotal > 0 && shareOfDisk < limit {
 			limit = shareOfDisk
 			override = int64(limit) //nolint:gosec // less than the previous limit
 		}

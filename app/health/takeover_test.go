@@ -50,7 +50,7 @@ func (c *fakeCluster) Ask(_ context.Context, id string, _ cluster.Priority, _ by
 	if !ok || time.Since(c.start) < c.silentFor {
 		return nil, errors.New("no answer")
 	}
-	return cbor.Marshal(peer.NodeStatus{Wall: time.Now().Add(ahead).UnixNano()})
+	return cbor.Marshal(peer.NodeStatus{WallNanos: time.Now().Add(ahead).UnixNano()})
 }
 
 // A new leader compares clocks before it decides anything. If its clock is more than 5s from the median of a majority,
@@ -92,9 +92,9 @@ func TestClockCheckAtTakeover(t *testing.T) {
 				}
 				transferred := clocks.TransferIfSkewed(t.Context())
 				if fake.newLeader != tt.newLeader || transferred != (tt.newLeader != "") ||
-					time.Since(fake.start) != tt.wantDelay || (clocks.Problem() != "") != tt.wantProblem {
+					time.Since(fake.start) != tt.wantDelay || (clocks.Warning() != "") != tt.wantProblem {
 					t.Errorf("unexpected takeover result: new leader %q after %v, problem %q",
-						fake.newLeader, time.Since(fake.start), clocks.Problem())
+						fake.newLeader, time.Since(fake.start), clocks.Warning())
 				}
 			})
 		})

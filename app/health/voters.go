@@ -40,8 +40,8 @@ func (v Voters) pickNextLeader(ctx context.Context, isSuitable func(*HostReport)
 	// The median of the voters' clocks counts as the correct time.
 	offsets := []time.Duration{0} // this node's own offset
 	for _, status := range statuses {
-		if status.OK {
-			offsets = append(offsets, status.Ahead)
+		if status.Responded {
+			offsets = append(offsets, status.ClockAhead)
 		}
 	}
 	voterCount := len(others) + 1
@@ -54,11 +54,11 @@ func (v Voters) pickNextLeader(ctx context.Context, isSuitable func(*HostReport)
 	for otherID, host := range v.Reports.QueryHostReports(ctx, others) {
 		// A voter with a wrong clock would only transfer leadership back.
 		status := statuses[otherID]
-		otherAheadOfMedian := status.Ahead + selfAheadOfMedian
-		if !status.OK || otherAheadOfMedian.Abs() > MaxClockSkew {
+		otherAheadOfMedian := status.ClockAhead + selfAheadOfMedian
+		if !status.Responded || otherAheadOfMedian.Abs() > MaxClockSkew {
 			continue
 		}
-		free, capacity := host.DiskFree, host.DiskAll
+		free, capacity := host.DiskFree, host.DiskTotal
 		if hasAmpleSpace(free, capacity) && free > maxFree && isSuitable(&host) {
 			id, maxFree = otherID, free
 		}

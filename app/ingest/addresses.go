@@ -21,15 +21,15 @@ const announceInterval = 2 * time.Second
 type Gateways struct {
 	Roster  commit.NodeDirectory
 	Members func() []cluster.Member
-	// Own is the URL of this node's gateway (see GatewayURL), or empty if it has none. It must be set before any method
-	// is called.
-	Own string
+	// OwnURL is the URL of this node's gateway (see GatewayURL), or empty if it has none. It must be set before any
+	// method is called.
+	OwnURL string
 }
 
 // URLsForJob returns the gateway URLs that a job's wrappers should dial. If the job sets saltpeter_server_host, that
 // address comes first. It is followed by this node's URL, and then by those of the other members.
 func (g *Gateways) URLsForJob(job *model.Job) []string {
-	urls := g.All()
+	urls := g.URLs()
 	own, err := url.Parse(urls[0]) // this node's URL, which supplies the default port
 	if err != nil || job.ServerHost == "" {
 		return urls
@@ -45,9 +45,9 @@ func (g *Gateways) URLsForJob(job *model.Job) []string {
 	return slices.Insert(urls, 0, preferred, preferred)
 }
 
-// All returns the gateway URLs of this node and of the other members, with this node's first.
-func (g *Gateways) All() []string {
-	urls := []string{g.Own}
+// URLs returns the gateway URLs of this node and of the other members, with this node's first.
+func (g *Gateways) URLs() []string {
+	urls := []string{g.OwnURL}
 	members := g.Members()
 	for _, n := range g.Roster.State.View().Nodes() {
 		isMember := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID })
@@ -63,7 +63,7 @@ func (g *Gateways) All() []string {
 // wrappers learn which other nodes they can dial.
 func (g *Gateways) Announce(ctx context.Context, setURLs func(urls []string)) error {
 	for {
-		setURLs(g.All())
+		setURLs(g.URLs())
 		if !sleep.UntilNextPoll(ctx, announceInterval) {
 			return nil
 		}

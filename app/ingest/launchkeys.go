@@ -36,9 +36,9 @@ type LaunchKeys struct {
 	Keyring *keys.Keyring
 	// Path is the file that Keyring was loaded from.
 	Path string
-	// Cluster is the cluster's ID.
-	Cluster string
-	State   *fsm.Store
+	// ClusterID is the cluster's ID.
+	ClusterID string
+	State     *fsm.Store
 	// Barrier blocks until State includes all acknowledged writes.
 	Barrier func(context.Context) error
 	Wall    func() time.Time // the wall clock
@@ -54,7 +54,7 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 
 	proposeCtx, cancel := context.WithTimeout(ctx, setLaunchKeyTimeout)
 	defer cancel()
-	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.NewestID()})
+	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{KeyID: k.Keyring.NewestID()})
 
 	// The commit can wait if it timed out. Until an ID is committed, each node uses the first key in its own file.
 	if timedOut := proposeCtx.Err() != nil && ctx.Err() == nil; timedOut {
@@ -69,7 +69,7 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 func (k *LaunchKeys) Secrets(id model.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
 	keyID := view.LaunchKey(id)
-	token, caPin, ok := k.Keyring.LaunchCredentials(keyID, view.Epoch(), k.Cluster, id.String())
+	token, caPin, ok := k.Keyring.LaunchCredentials(keyID, view.Epoch(), k.ClusterID, id.String())
 	if !ok {
 		return "", "", model.Errorf(model.CodeConfig,
 			"launch %s was created with key %s, which %s does not list", id, keyID, k.Path)
@@ -85,7 +85,7 @@ func (k *LaunchKeys) LocalMachineKey(
 	launch model.LaunchID, machine string,
 ) (keyID string, key ed25519.PrivateKey, ok bool) {
 	keyID = cmp.Or(k.State.View().LaunchKey(launch), k.Keyring.NewestID())
-	key, ok = k.Keyring.MachineKey(keyID, k.Cluster, machine)
+	key, ok = k.Keyring.MachineKey(keyID, k.ClusterID, machine)
 	return keyID, key, ok
 }
 
@@ -162,5 +162,5 @@ func (k *LaunchKeys) Verify(ctx context.Context, launch model.LaunchID, token st
 }
 
 func (k *LaunchKeys) verifyTokenWithLocalState(launch model.LaunchID, token string) error {
-	return k.Keyring.VerifyStartToken(token, k.State.View().Epoch(), k.Cluster, launch.String())
+	return k.Keyring.VerifyStartToken(token, k.State.View().Epoch(), k.ClusterID, launch.String())
 }

@@ -21,30 +21,30 @@ import (
 // A wrapper is the program that runs commands on a machine. Within one run, that machine is called a target. The
 // wrapper calls Hello to learn its runs, Start to get permission to run a command, and Report to deliver the output and
 // the result. Only one wrapper per target gets that permission, the grant. The grant holder is recognized by the secret
-// nonce in its requests. Target.Won is true from the grant until the result arrives.
+// nonce in its requests. Target.HasGrantHolder is true from the grant until the result arrives.
 //
 // This node's state may be stale. Answers that are final for a wrapper therefore wait for a commit, or for a Raft
 // barrier.
 
 // Scheduler is the part of the scheduler that tracks signs of life from the wrappers that run commands.
 type Scheduler interface {
-	// Contact records a sign of life from the target's wrapper.
-	Contact(ref model.TargetRef)
-	// Doubts reports whether the target's machine may have rebooted. It suspects a reboot if the wrapper got permission
-	// to run the command, and has now been silent for too long.
-	Doubts(ref model.TargetRef) bool
+	// RecordContact records a sign of life from the target's wrapper.
+	RecordContact(ref model.TargetRef)
+	// SuspectsReboot reports whether the target's machine may have rebooted. It suspects a reboot if the wrapper got
+	// permission to run the command, and has now been silent for too long.
+	SuspectsReboot(ref model.TargetRef) bool
 }
 
 // Options configures a Leader.
 type Options struct {
-	State     *fsm.Store
-	Committer *commit.Committer
-	Barrier   func(context.Context) error // blocks until State includes all acknowledged writes
-	Scheduler Scheduler
-	Launched  func(model.WrapperInfo) // called whenever a launched wrapper makes contact
+	State            *fsm.Store
+	Committer        *commit.Committer
+	Barrier          func(context.Context) error // blocks until State includes all acknowledged writes
+	Scheduler        Scheduler
+	OnWrapperContact func(model.WrapperInfo) // called whenever a launched wrapper makes contact
 	// Admit is as in package scheduler. If it is nil, no request has to wait.
-	Admit     func(context.Context, *model.GrantRequest) (done func(), askAgainAfter time.Duration)
-	DiskShort func() bool // reports whether disk space is too low to accept output
+	Admit         func(context.Context, *model.GrantRequest) (done func(), askAgainAfter time.Duration)
+	RefusesOutput func() bool // reports whether disk space is too low to accept output
 }
 
 // Leader handles the requests that the gateways of all nodes forward to the cluster's leader.
@@ -73,7 +73,7 @@ const maxQueueTime = 15 * time.Minute
 // Hello tells a newly connected wrapper which runs were launched on its machine. The list may be stale. That is
 // harmless, because the wrapper still needs the leader's permission to start each run.
 func (l *Leader) Hello(ctx context.Context, info model.WrapperInfo) ([]model.LaunchedRun, error) {
-	l.options.Launched(info)
+	l.options.OnWrapperContact(info)
 	view := l.options.State.View()
 	targets := view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
 	if len(targets) == 0 {
@@ -106,7 +106,7 @@ func (l *Leader) Hello(ctx context.Context, info model.WrapperInfo) ([]model.Lau
 			State:        target.State,
 			Heartbeat:    run.HeartbeatInterval(),
 			StartWindow:  delay + view.Settings().StartWindow + maxQueueTime,
-			After:        delay,
+			StartDelay:   delay,
 		})
 	}
 	return runs, nil
@@ -115,28 +115,28 @@ func (l *Leader) Hello(ctx context.Context, info model.WrapperInfo) ([]model.Lau
 // Start decides whether a wrapper may start its command. If so, the response includes the command to run.
 func (l *Leader) Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error) {
 	if delay := l.recordStartRequest(&req); delay > 0 {
-		return model.GrantResponse{After: delay}, nil
+		return model.GrantResponse{RetryAfter: delay}, nil
 	}
 
 	if _, job, ok := lookupRunAndJob(l.options.State.View(), req.Ref); ok && job.Reboot == nil {
-		req.Sight.InitStart = "" // only a job that reboots needs it in the log
+		req.Wrapper.PID1Start = "" // only a job that reboots needs it in the log
 	}
 
 	// Commit the request, unless the answer is already known.
-	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
+	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Wrapper, req.Nonce)
 	if err != nil {
 		return model.GrantResponse{}, err
 	}
 	if !decided && l.options.Admit != nil {
 		done, delay := l.options.Admit(ctx, &req)
 		if done == nil {
-			return model.GrantResponse{After: delay}, nil
+			return model.GrantResponse{RetryAfter: delay}, nil
 		}
 		defer done()
 	}
 	if !decided {
-		req.HasReloaded = false
-		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Ask: req})
+		req.MinionReloaded = false
+		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Request: req})
 		if err != nil {
 			return model.GrantResponse{}, err
 		}
@@ -156,18 +156,18 @@ func (l *Leader) Start(ctx context.Context, req model.GrantRequest) (model.Grant
 // recordStartRequest records that the wrapper has contacted the leader, if it belongs to the target that it asks for.
 // A wrapper waits for the job's splay by itself. If it is too early anyway, the result is how long it must wait.
 func (l *Leader) recordStartRequest(req *model.GrantRequest) (delay time.Duration) {
-	wrapper := &req.Sight // the wrapper that is asking
+	wrapper := &req.Wrapper // the wrapper that is asking
 	view := l.options.State.View()
 	target, ok := view.Target(req.Ref)
 	if !ok || target.Launch != wrapper.Launch || target.Machine != wrapper.Machine {
 		return 0
 	}
 
-	l.options.Launched(*wrapper)
+	l.options.OnWrapperContact(*wrapper)
 	// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
 	awaitsGrant := target.State == model.Launched
 	if awaitsGrant || target.Nonce == req.Nonce {
-		l.options.Scheduler.Contact(req.Ref)
+		l.options.Scheduler.RecordContact(req.Ref)
 	}
 
 	run, job, ok := lookupRunAndJob(view, req.Ref)
@@ -196,7 +196,7 @@ func (l *Leader) lookupGrantDecision(
 	// If the grant holder has gone silent and a different wrapper asks, the machine may have rebooted. Refuse at once.
 	// The state machine would mistake the two wrappers for two hosts with the same machine name.
 	target, _ := l.options.State.View().Target(ref)
-	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce && target.Reboot == nil {
+	if l.options.Scheduler.SuspectsReboot(ref) && target.Nonce != nonce && target.Reboot == nil {
 		return fsm.GrantResult{Refusal: "another wrapper was granted this start and is not responding"}, true, nil
 	}
 
@@ -251,9 +251,9 @@ func (l *Leader) buildCommandSpec(ref model.TargetRef, nonce model.Nonce) *model
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 		StartKey:        startKey(view, run, &target),
-		Slot:            startSlot(view, run, &target),
+		TickKey:         startSlot(view, run, &target),
 		Epoch:           uint64(historyID),
-		Origin:          origin,
+		OriginCluster:   origin,
 	}
 
 	// An old wrapper would ignore Function, Secrets and Limits, and simply run Command. If the job uses any of them,
@@ -289,7 +289,7 @@ func startKey(view *fsm.View, run *model.Run, target *model.Target) string {
 	return fmt.Sprintf("%s %d %q %q %d %d", view.ClusterID(), view.Epoch(), target.Machine, run.ID, due, step)
 }
 
-// startSlot returns the [model.CommandSpec.Slot] of a target. Retries and catch-ups inherit the scheduled time of
+// startSlot returns the [model.CommandSpec.TickKey] of a target. Retries and catch-ups inherit the scheduled time of
 // their first run. Each failure that the machine has reported begins a new slot, which either history may take.
 func startSlot(view *fsm.View, run *model.Run, target *model.Target) string {
 	if target.Reboot != nil && target.Reboot.Step != model.StepCommand {
@@ -345,18 +345,18 @@ func (l *Leader) Resume(ctx context.Context, req model.ResumeRequest) (model.Res
 		return model.ResumeResponse{Unknown: true}, nil
 	}
 	resp := model.ResumeResponse{
-		State:  target.State,
-		Winner: isGrantHolder(&target, req.Nonce),
-		Done:   target.Done,
-		Next:   target.NextSeq,
-		Kill:   target.Killing,
+		State:      target.State,
+		HoldsGrant: isGrantHolder(&target, req.Nonce),
+		Done:       target.HasWrapperResult,
+		NextSeq:    target.NextSeq,
+		Kill:       target.Killing,
 	}
 
 	// Only a request from the grant holder (the winner) counts as a sign of life.
-	if !resp.Winner {
+	if !resp.HoldsGrant {
 		return resp, nil
 	}
-	l.options.Scheduler.Contact(req.Ref)
+	l.options.Scheduler.RecordContact(req.Ref)
 	resp.Machine = target.Machine
 	if target.State == model.Granted {
 		resp.Spec = l.buildCommandSpec(req.Ref, req.Nonce)
@@ -366,15 +366,15 @@ func (l *Leader) Resume(ctx context.Context, req model.ResumeRequest) (model.Res
 
 // isGrantHolder reports whether the nonce belongs to the wrapper that was given permission to run the target's command.
 func isGrantHolder(target *model.Target, nonce model.Nonce) bool {
-	return target.Won && target.Nonce == nonce
+	return target.HasGrantHolder && target.Nonce == nonce
 }
 
 // RefuseLock records that a wrapper did not start its command, because another run holds the job's lock on that
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal model.LockRefusal) (struct{}, error) {
-	wrapper := &refusal.Sight // the wrapper that did not start
-	wrapper.InitStart = ""    // only a grant needs it in the log
-	l.options.Launched(*wrapper)
+	wrapper := &refusal.Wrapper // the wrapper that did not start
+	wrapper.PID1Start = ""      // only a grant needs it in the log
+	l.options.OnWrapperContact(*wrapper)
 
 	// If the target's start is already decided, there is nothing to record.
 	var noNonce model.Nonce // this wrapper does not ask for the grant
@@ -392,13 +392,13 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []model.TargetRef) (struct
 	view := l.options.State.View()
 	var startedReports []model.Report
 	for _, ref := range refs {
-		l.options.Scheduler.Contact(ref)
+		l.options.Scheduler.RecordContact(ref)
 
 		// A target that is wrongly assumed lost would allow overlapping runs. A "started" report corrects that. The
 		// wrapper sends its report only once, so repeat it on the wrapper's behalf.
 		target, ok := view.Target(ref)
-		assumedLost := ok && target.Presumed && !target.Back // Back is set once the assumption has been corrected
-		wasRunning := target.Won && target.StartedMillis != 0
+		assumedLost := ok && target.Assumed && !target.Reconnected // Back is set once the assumption has been corrected
+		wasRunning := target.HasGrantHolder && target.StartedMillis != 0
 		if assumedLost && wasRunning {
 			startedReports = append(startedReports, model.Report{
 				Ref: ref, Nonce: target.Nonce, Updates: []model.Update{{Kind: model.UpdateStarted}},
@@ -427,7 +427,7 @@ func (l *Leader) Report(ctx context.Context, reports []model.Report) ([]model.Re
 	// Reduce each report to the updates that may be committed now. reports, parts and responses share their indexes.
 	parts := make([]committableReportPart, len(reports))
 	view := l.options.State.View()
-	diskNearlyFull := l.options.DiskShort()
+	diskNearlyFull := l.options.RefusesOutput()
 	for i := range reports {
 		postponedForDisk := false
 		if diskNearlyFull {
@@ -446,12 +446,12 @@ func (l *Leader) Report(ctx context.Context, reports []model.Report) ([]model.Re
 	// Charge the committed chunks to the rate limit, and count each accepted report as a sign of life.
 	responses := slices.Clone(result.(fsm.ReportResult).Answers) // the state machine's result is read-only
 	for i := range responses {
-		responses[i].Later = parts[i].postponed
+		responses[i].RetryLater = parts[i].postponed
 		if cost := parts[i].cost; cost > 0 {
 			l.chunkLimiter.ForceTake(responses[i].Ref, cost)
 		}
 		if responses[i].Refused == "" {
-			l.options.Scheduler.Contact(responses[i].Ref)
+			l.options.Scheduler.RecordContact(responses[i].Ref)
 		}
 	}
 	return responses, nil

@@ -14,11 +14,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// fakeScheduler counts the calls to Contact for each target.
+// fakeScheduler counts the calls to RecordContact for each target.
 type fakeScheduler map[model.TargetRef]int
 
-func (s fakeScheduler) Contact(ref model.TargetRef) { s[ref]++ }
-func (fakeScheduler) Doubts(model.TargetRef) bool   { return false }
+func (s fakeScheduler) RecordContact(ref model.TargetRef) { s[ref]++ }
+func (fakeScheduler) SuspectsReboot(model.TargetRef) bool { return false }
 
 // newTestLeader returns a Leader that works without a cluster. diskShort reports whether disk space is low, and may be
 // nil.
@@ -31,12 +31,12 @@ func newTestLeader(t *testing.T, diskShort func() bool) (*apptest.Store, *Leader
 		Roster: commit.NodeDirectory{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
 	}
 	return store, NewLeader(Options{
-		State:     store.Store,
-		Committer: committer,
-		Barrier:   func(context.Context) error { return nil },
-		Scheduler: fakeScheduler{},
-		Launched:  func(model.WrapperInfo) {},
-		DiskShort: diskShort,
+		State:            store.Store,
+		Committer:        committer,
+		Barrier:          func(context.Context) error { return nil },
+		Scheduler:        fakeScheduler{},
+		OnWrapperContact: func(model.WrapperInfo) {},
+		RefusesOutput:    diskShort,
 	})
 }
 
@@ -77,9 +77,9 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 		{Kind: model.UpdateResult, Seq: 2},
 	}
 	reports := []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: updates}}
-	for _, want := range []model.ReportResponse{{Later: true, Next: 1}, {Next: 3, Done: true}} {
+	for _, want := range []model.ReportResponse{{RetryLater: true, NextSeq: 1}, {NextSeq: 3, Done: true}} {
 		got, err := leader.Report(t.Context(), reports)
-		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next ||
+		if err != nil || len(got) != 1 || got[0].RetryLater != want.RetryLater || got[0].NextSeq != want.NextSeq ||
 			got[0].Done != want.Done {
 			t.Fatalf("disk low = %t: got %+v, %v, want the report deferred only if low", diskShort, got, err)
 		}
@@ -88,7 +88,7 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 		}
 		diskShort = false
 	}
-	if got, _ := store.View().Target(ref); got.Text != "said once" || got.Stored != 1 {
+	if got, _ := store.View().Target(ref); got.Text != "said once" || got.StoredBytes != 1 {
 		t.Errorf("target = %+v, want the remark and 1 stored byte", got)
 	}
 }
@@ -112,9 +112,9 @@ func TestSpecRefusesValueThatBecameAnOption(t *testing.T) {
 	job.Function = `state.apply "$STATE" test=True`
 	job.Parameters = map[string]string{"STATE": ".+"}
 	store.Activate(job)
-	request := model.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"STATE": "--it's"}}
+	request := model.StartRequest{Job: "j", IdempotencyKey: "k", Parameters: map[string]string{"STATE": "--it's"}}
 	store.MustApply(&fsm.StartRun{Request: request})
-	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"m"}})
 
 	spec := leader.buildCommandSpec(model.TargetRef{Run: 1}, model.Nonce{})
 	output, err := exec.Command("/bin/sh", "-c", spec.Command).Output()

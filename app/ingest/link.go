@@ -9,8 +9,8 @@ import (
 
 // LeaderClient implements wsgateway.Leader by forwarding each call to the cluster's leader.
 type LeaderClient struct {
-	Peers *peer.Client
-	Alive func([]model.TargetRef) // called with the targets whose heartbeats this node forwards
+	Peers        *peer.Client
+	OnHeartbeats func([]model.TargetRef) // called with the targets whose heartbeats this node forwards
 }
 
 // Hello asks the leader for the list of runs that a newly connected wrapper should execute.
@@ -33,17 +33,17 @@ func (l LeaderClient) Report(ctx context.Context, reports []model.Report) ([]mod
 	return peer.AskLeader[[]model.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
 
-// Lock tells the leader that a wrapper can't start its command, because another run holds the job's lock on that
-// machine.
-func (l LeaderClient) Lock(ctx context.Context, refusal model.LockRefusal) error {
+// ReportLockRefusal tells the leader that a wrapper can't start its command, because another run holds the job's lock
+// on that machine.
+func (l LeaderClient) ReportLockRefusal(ctx context.Context, refusal model.LockRefusal) error {
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, refusal)
 	return err
 }
 
-// Heard tells the leader that the wrappers of the given targets have sent heartbeats. It also passes the targets to the
-// Alive callback.
-func (l LeaderClient) Heard(ctx context.Context, refs []model.TargetRef) error {
-	l.Alive(refs)
+// ReportHeartbeats tells the leader that the wrappers of the given targets have sent heartbeats. It also passes the
+// targets to the Alive callback.
+func (l LeaderClient) ReportHeartbeats(ctx context.Context, refs []model.TargetRef) error {
+	l.OnHeartbeats(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)
 	return err
 }

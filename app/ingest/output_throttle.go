@@ -40,14 +40,14 @@ type committableReportPart struct {
 func (l *Leader) throttleReport(view *fsm.View, report *model.Report) (result committableReportPart) {
 	target, targetExists := targetForWrapper(view, report.Ref, report.Nonce)
 	// Won means that some wrapper has permission to run the command, and Nonce identifies that wrapper.
-	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
-	if target.Done || grantedToOtherWrapper {
+	grantedToOtherWrapper := target.HasGrantHolder && target.Nonce != report.Nonce
+	if target.HasWrapperResult || grantedToOtherWrapper {
 		return committableReportPart{} // the state machine would reject all updates
 	}
 
 	maxStoredBytes := maxStoredOutputBytes(view, report.Ref)
 	allowance := l.chunkLimiter.Available(report.Ref)
-	storedBytes := target.Stored
+	storedBytes := target.StoredBytes
 	nextSeq := target.NextSeq
 	for _, update := range report.Updates {
 		// Once a numbered update is postponed, all later ones must wait too.
@@ -59,10 +59,10 @@ func (l *Leader) throttleReport(view *fsm.View, report *model.Report) (result co
 		// Apply the storage limit.
 		if targetExists && storedBytes+uint64(len(update.Data)) > maxStoredBytes {
 			update = model.Update{
-				Kind:     model.UpdateSkip,
-				Seq:      update.Seq,
-				AtMillis: update.AtMillis,
-				Skipped:  uint64(len(update.Data)),
+				Kind:         model.UpdateSkip,
+				Seq:          update.Seq,
+				AtMillis:     update.AtMillis,
+				SkippedBytes: uint64(len(update.Data)),
 			}
 		}
 
@@ -75,7 +75,7 @@ func (l *Leader) throttleReport(view *fsm.View, report *model.Report) (result co
 
 		if isNumbered {
 			result.cost += cost
-			numbersUsed := max(update.Covers, 1) // a skip update can stand for several chunks
+			numbersUsed := max(update.SeqSpan, 1) // a skip update can stand for several chunks
 			nextSeq = max(nextSeq, update.Seq+numbersUsed)
 			storedBytes += uint64(len(update.Data))
 		}

@@ -36,7 +36,7 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return got[0].Next, got[0].Later
+			return got[0].NextSeq, got[0].RetryLater
 		}
 		next, later := uint64(1), false
 		for !later {
@@ -71,7 +71,7 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 				{Ref: ref, Nonce: model.Nonce{1}, Updates: updates},
 			})
 			seq++
-			if err != nil || got[0].Later || got[0].Next != seq {
+			if err != nil || got[0].RetryLater || got[0].NextSeq != seq {
 				t.Fatalf("chunk %d: response = %+v, %v, want it accepted", seq-1, got, err)
 			}
 		}
@@ -96,25 +96,25 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 		{Kind: model.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: model.UpdateOutput, Seq: 3, Data: []byte("c")}}}
 	for i, update := range leader.throttleReport(store.View(), &report).updates {
-		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) ||
+		if len(update.Data) > 250 || (len(update.Data) == 0 && update.SkippedBytes != 60_000) ||
 			update.Seq != report.Updates[i].Seq {
 			t.Errorf("update %d: %d bytes, %d skipped, want the same Seq and only the excess skipped",
-				i, len(update.Data), update.Skipped)
+				i, len(update.Data), update.SkippedBytes)
 		}
 	}
-	if got, err := leader.Report(t.Context(), []model.Report{report}); err != nil || got[0].Next != 4 {
+	if got, err := leader.Report(t.Context(), []model.Report{report}); err != nil || got[0].NextSeq != 4 {
 		t.Fatalf("Report = %+v, %v, want Next 4", got, err)
 	}
-	if got, _ := store.View().Target(report.Ref); got.Stored != 251 || got.LeftOut != 60_000 {
-		t.Errorf("%d bytes stored, %d left out, want 251 and 60000", got.Stored, got.LeftOut)
+	if got, _ := store.View().Target(report.Ref); got.StoredBytes != 251 || got.LeftOutBytes != 60_000 {
+		t.Errorf("%d bytes stored, %d left out, want 251 and 60000", got.StoredBytes, got.LeftOutBytes)
 	}
 }
 
 // nopScheduler is a Scheduler that does nothing.
 type nopScheduler struct{}
 
-func (nopScheduler) Contact(model.TargetRef)     {}
-func (nopScheduler) Doubts(model.TargetRef) bool { return false }
+func (nopScheduler) RecordContact(model.TargetRef)       {}
+func (nopScheduler) SuspectsReboot(model.TargetRef) bool { return false }
 
 // Requests that change nothing share at most ten barriers per second, and get no log entries of their own.
 func TestNoOpRequestsShareBarriers(t *testing.T) {
@@ -136,23 +136,23 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 50 {
 				wg.Go(func() {
-					req := model.GrantRequest{Sight: info, Ref: ref, Nonce: model.Nonce{2}, Ask: 1}
+					req := model.GrantRequest{Wrapper: info, Ref: ref, Nonce: model.Nonce{2}, RequestNum: 1}
 					resp, err := leader.Start(t.Context(), req)
 					if err != nil || resp.Granted || resp.Refusal == "" {
 						t.Errorf("Start by a second wrapper = %+v, %v, want a refusal", resp, err)
 					}
-					req = model.GrantRequest{Sight: info, Ref: ref, Nonce: model.Nonce{1}, Ask: 2}
+					req = model.GrantRequest{Wrapper: info, Ref: ref, Nonce: model.Nonce{1}, RequestNum: 2}
 					resp, err = leader.Start(t.Context(), req)
 					if err != nil || !resp.Granted || resp.Spec == nil {
 						t.Errorf("repeated Start by the winner = %+v, %v, want a grant with a spec", resp, err)
 					}
-					_, err = leader.RefuseLock(t.Context(), model.LockRefusal{Sight: info, Ref: ref})
+					_, err = leader.RefuseLock(t.Context(), model.LockRefusal{Wrapper: info, Ref: ref})
 					if err != nil {
 						t.Errorf("RefuseLock after the grant = %v, want nil", err)
 					}
 					resumed, err := leader.Resume(t.Context(),
 						model.ResumeRequest{Ref: ref, Nonce: model.Nonce{3}})
-					if err != nil || resumed.Winner {
+					if err != nil || resumed.HoldsGrant {
 						t.Errorf("Resume by another wrapper = %+v, %v, want it not to be the winner", resumed, err)
 					}
 				})

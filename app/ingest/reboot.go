@@ -13,8 +13,8 @@ const stepOutputShare = 64
 func targetForWrapper(view *fsm.View, ref model.TargetRef, nonce model.Nonce) (model.Target, bool) {
 	target, ok := view.Target(ref)
 	if p := target.Reboot; p != nil {
-		target.Won = p.State != model.Waiting && target.Nonce == nonce
-		target.Done = !target.Won
+		target.HasGrantHolder = p.State != model.Waiting && target.Nonce == nonce
+		target.HasWrapperResult = !target.HasGrantHolder
 		target.State = p.State
 		target.NextSeq -= p.SeqOffset
 	}

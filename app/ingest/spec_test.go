@@ -24,11 +24,11 @@ func launchTick(store *apptest.Store, job *model.Job) model.GrantRequest {
 	status, _ := store.View().Job(job.Name)
 	claim := model.Claim{Job: job.Name, Digest: status.Digest, Tick: time.Now().Unix()}
 	store.MustApply(&fsm.ClaimRuns{Claims: []model.Claim{claim}})
-	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, ListID: "1", Last: true, Machines: []string{"m"}})
 	launch := store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	return model.GrantRequest{
-		Sight: model.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b", InitStart: "1"},
-		Ref:   model.TargetRef{Run: 1}, Nonce: model.Nonce{1}, Ask: 1,
+		Wrapper: model.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b", PID1Start: "1"},
+		Ref:     model.TargetRef{Run: 1}, Nonce: model.Nonce{1}, RequestNum: 1,
 	}
 }
 
@@ -57,7 +57,7 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 			Ref: request.Ref, Run: run.ID, Job: "j", Lockfile: "/lock", AllowOverlap: true, State: model.Launched,
 			Heartbeat: 5 * time.Second, StartWindow: store.View().Settings().StartWindow + maxQueueTime,
 		}
-		fields.AssertSet(t, wantRun, "After") // see TestSplayDelaysGrant
+		fields.AssertSet(t, wantRun, "StartDelay") // see TestSplayDelaysGrant
 		wantSpec := &model.CommandSpec{
 			Ref: request.Ref, Run: run.ID, Job: "j", Machine: "m", Command: model.TooOldCommand, Script: "command",
 			User: "ann", Cwd: "/cwd", Env: job.Env, Secrets: job.Secrets, Limits: job.Limits,
@@ -65,12 +65,12 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 			WaitForChildren: true, LogDir: "/log", LogLevel: "debug",
 			Heartbeat: 5 * time.Second, ExecWithin: 20 * time.Second,
 			// Machines remember these two, so their form must not change.
-			StartKey: `c 1 "m" "` + run.ID + `" 946684860 0`, Slot: `c "m" "j" 946684860 0 0`,
-			Epoch: 1, Origin: "c",
+			StartKey: `c 1 "m" "` + run.ID + `" 946684860 0`, TickKey: `c "m" "j" 946684860 0 0`,
+			Epoch: 1, OriginCluster: "c",
 		}
 		fields.AssertSet(t, wantSpec, "Function", "FailsOnFalse") // see TestSpecFailsWhereItMust
 
-		runs, helloErr := leader.Hello(t.Context(), request.Sight)
+		runs, helloErr := leader.Hello(t.Context(), request.Wrapper)
 		grant, startErr := leader.Start(t.Context(), request)
 		store.MustApply(&fsm.Kill{Run: 1})
 		repeated, _ := leader.Start(t.Context(), request)
@@ -87,7 +87,7 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 			t.Errorf("Start after a kill = %+v, want the kill", repeated)
 		}
 		wantResumed := model.ResumeResponse{
-			State: model.Granted, Winner: true, Next: 1, Spec: wantSpec, Kill: true, Machine: "m",
+			State: model.Granted, HoldsGrant: true, NextSeq: 1, Spec: wantSpec, Kill: true, Machine: "m",
 		}
 		fields.AssertSet(t, wantResumed, "Unknown", "Done")
 		if resumeErr != nil || !reflect.DeepEqual(resumed, wantResumed) {
@@ -138,7 +138,7 @@ func TestSpecHasParametersOfRun(t *testing.T) {
 	job.Env = map[string]string{"A": "default", "B": "default"}
 	job.Parameters = map[string]string{"B": ".+"}
 	store.Activate(job)
-	request := model.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"B": "given"}}
+	request := model.StartRequest{Job: "j", IdempotencyKey: "k", Parameters: map[string]string{"B": "given"}}
 	store.MustApply(&fsm.StartRun{Request: request})
 
 	spec := leader.buildCommandSpec(store.GrantFirstRun(), model.Nonce{1})
@@ -174,7 +174,7 @@ func TestSpecOfRebootStep(t *testing.T) {
 		}
 		spec := grant.Spec
 		hasOwnLimits := spec.Timeout == time.Minute && spec.SoftTimeout == 0 && spec.OutputLimit < job.OutputLimit
-		mayRepeat := spec.StartKey == "" && spec.Slot == ""
+		mayRepeat := spec.StartKey == "" && spec.TickKey == ""
 		if spec.Command != "needed" || spec.Function != "" || !hasOwnLimits || !mayRepeat {
 			t.Errorf("spec = %+v, want the step's command and limits, and no key or slot", spec)
 		}

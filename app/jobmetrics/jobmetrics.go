@@ -82,10 +82,10 @@ func collectJob(out chan<- prometheus.Metric, status *model.JobStatus) {
 		if p.Blocked {
 			kind = api.JobProblemBlocked
 		}
-		out <- metric.Gauge(jobProblemsDesc, float64(max(p.Count, 1)), job, kind, strconv.FormatBool(p.Known))
+		out <- metric.Gauge(jobProblemsDesc, float64(max(p.MachineCount, 1)), job, kind, strconv.FormatBool(p.Known))
 	}
 
-	if end := status.LastEnd; end != nil {
+	if end := status.StatusRun; end != nil {
 		out <- metric.Gauge(jobLastRunOKDesc, oneIf(end.State == model.RunOK), job)
 		out <- metric.Gauge(jobLastRunEndDesc, float64(end.EndedMillis)/1000, job)
 	}
@@ -104,8 +104,8 @@ func collectJob(out chan<- prometheus.Metric, status *model.JobStatus) {
 
 // hasFailedOrSkipped reports whether a job has had an unsuccessful run or a skipped start.
 func hasFailedOrSkipped(status *model.JobStatus) bool {
-	endedBadly := status.LastEnd != nil && status.LastEnd.State != model.RunOK
-	return endedBadly || status.Failures > 0 || status.Skipped > 0
+	endedBadly := status.StatusRun != nil && status.StatusRun.State != model.RunOK
+	return endedBadly || status.FailureStreak > 0 || status.Skipped > 0
 }
 
 func oneIf(condition bool) float64 {

@@ -13,8 +13,8 @@ func TestMetricsOfFailingJob(t *testing.T) {
 	status := model.JobStatus{
 		Job: &model.Job{Name: "backup"}, Skipped: 1, SkippedRuns: 2,
 		Problems: []model.JobProblem{
-			{Kind: model.AlertFailed, Count: 3, Known: true},
-			{Kind: model.AlertMissed, Count: 2, Blocked: true},
+			{Kind: model.AlertFailed, MachineCount: 3, Known: true},
+			{Kind: model.AlertMissed, MachineCount: 2, Blocked: true},
 			{Kind: model.AlertMissed},
 			{Kind: model.AlertLate},
 		},

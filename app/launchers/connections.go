@@ -31,25 +31,26 @@ type Cluster interface {
 	Status() cluster.Status
 }
 
-// Options configures Connections. All fields are required except Own, the Salt master on this host.
+// Options configures Connections. All fields are required except LocalMaster, the Salt master on this host.
 type Options struct {
-	Node      *config.Node
-	ClusterID string
-	Own       Master // the Salt master on this host, or nil; see FindLocalMaster
-	State     *fsm.Store
+	Node        *config.Node
+	ClusterID   string
+	LocalMaster Master // the Salt master on this host, or nil; see FindLocalMaster
+	State       *fsm.Store
 	// Changed returns a channel that is closed on the next change of State.
-	Changed func() <-chan struct{}
-	Cluster Cluster
-	Peers   *peer.Client
-	Term    func() uint64             // returns the term in which this node leads, or 0
-	URLs    func(*model.Job) []string // returns the gateway URLs for a job's wrappers
+	Changed     func() <-chan struct{}
+	Cluster     Cluster
+	Peers       *peer.Client
+	Term        func() uint64             // returns the term in which this node leads, or 0
+	GatewayURLs func(*model.Job) []string // returns the gateway GatewayURLs for a job's wrappers
 	// Secrets returns the credentials for a launch's wrappers.
 	Secrets func(model.LaunchID) (token, pin string, err error)
-	// PlayedKey returns the key with which a simulated machine on this host proves its identity. See local.Options.Key.
-	PlayedKey func(launch model.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
-	Wall      func() time.Time
-	Log       *slog.Logger
-	Metrics   prometheus.Registerer
+	// LocalMachineKey returns the key with which a simulated machine on this host proves its identity. See
+	// local.Options.MachineKey.
+	LocalMachineKey func(launch model.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
+	Wall            func() time.Time
+	Log             *slog.Logger
+	Metrics         prometheus.Registerer
 }
 
 // Connections lets this node reach machines. It uses Salt masters for real machines, and the local launcher for
@@ -70,17 +71,17 @@ func New(opts Options) *Connections {
 	}
 	lastRuns := &lastRunFinder{state: opts.State}
 	c.Client = saltclient.NewMasters(saltclient.Options{
-		Masters:     c.listMasters,
-		Publication: c.buildLaunchPublication,
-		Waiting:     c.buildStandbyPublication,
-		Together:    mayCombineLaunches,
-		QuestionID:  c.NewQueryID,
-		PingTimeout: func() time.Duration { return c.settings().PingTimeout },
-		LastRun:     lastRuns.machines,
-		Members:     lastRuns.members,
-		Leads:       func() bool { return c.opts.Term() != 0 },
-		Logger:      opts.Log.With("component", "saltclient"),
-		Registerer:  opts.Metrics,
+		Masters:             c.listMasters,
+		Publication:         c.buildLaunchPublication,
+		StandbyPublication:  c.buildStandbyPublication,
+		MayCombineLaunches:  mayCombineLaunches,
+		NewSaltJobID:        c.NewQueryID,
+		PingTimeout:         func() time.Duration { return c.settings().PingTimeout },
+		MembersByExpression: lastRuns.machines,
+		LastRunMembers:      lastRuns.members,
+		IsLeader:            func() bool { return c.opts.Term() != 0 },
+		Logger:              opts.Log.With("component", "saltclient"),
+		Registerer:          opts.Metrics,
 	})
 	return c
 }
@@ -94,8 +95,8 @@ func (c *Connections) Run(ctx context.Context) error {
 	}
 
 	g, ctx := errgroup.WithContext(ctx)
-	if c.opts.Own != nil {
-		g.Go(func() error { return c.opts.Own.Run(ctx) })
+	if c.opts.LocalMaster != nil {
+		g.Go(func() error { return c.opts.LocalMaster.Run(ctx) })
 	}
 	g.Go(func() error { return c.Client.Run(ctx) })
 	return g.Wait()
@@ -160,11 +161,11 @@ func (c *Connections) buildStandbyPublication(
 func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 	settings := c.settings()
 	return &saltclient.PublicationBuilder{
-		Cluster:  c.opts.ClusterID,
-		URLs:     c.opts.URLs,
-		Secrets:  c.opts.Secrets,
-		Identity: func() string { return settings.WrapperIdentity },
-		Module:   settings.SaltLaunch == model.SaltLaunchModule,
+		Cluster:       c.opts.ClusterID,
+		URLs:          c.opts.GatewayURLs,
+		Secrets:       c.opts.Secrets,
+		IdentityMode:  func() string { return settings.WrapperIdentity },
+		UseSaltModule: settings.SaltLaunch == model.SaltLaunchModule,
 	}
 }
 

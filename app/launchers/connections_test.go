@@ -10,18 +10,18 @@ import (
 )
 
 func TestMasterStatus(t *testing.T) {
-	healthy := saltclient.Health{Version: "3007.14", Took: time.Millisecond, Minions: 2}
-	silent := saltclient.MasterState{Name: "silent", Health: healthy, Silent: true}
+	healthy := saltclient.Health{Version: "3007.14", ResponseTime: time.Millisecond, Minions: 2}
+	silent := saltclient.MasterState{Name: "silent", Health: healthy, NoMinionReplies: true}
 	for name, test := range map[string]struct {
 		states         []saltclient.MasterState
 		problem, notes string // expected for the first master
 	}{
 		"works": {states: []saltclient.MasterState{{Name: "a", Health: healthy}}},
 		"before its answer": {
-			states: []saltclient.MasterState{{Name: "a", Unasked: true}}, problem: "a: not asked yet",
+			states: []saltclient.MasterState{{Name: "a", IsUnchecked: true}}, problem: "a: not asked yet",
 		},
 		"fails": {
-			states: []saltclient.MasterState{{Name: "a", Failing: "down", Err: errors.New("down")}}, problem: "down",
+			states: []saltclient.MasterState{{Name: "a", ErrText: "down", Err: errors.New("down")}}, problem: "down",
 		},
 		"nobody hears it": {
 			states:  []saltclient.MasterState{silent},
@@ -32,7 +32,7 @@ func TestMasterStatus(t *testing.T) {
 			notes:  "no minion answers through it",
 		},
 		"the other one is down": {
-			states: []saltclient.MasterState{silent, {Name: "a", Failing: "down"}}, problem: "silent answers, but",
+			states: []saltclient.MasterState{silent, {Name: "a", ErrText: "down"}}, problem: "silent answers, but",
 		},
 	} {
 		got := toAPIMasters(test.states)

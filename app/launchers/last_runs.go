@@ -43,7 +43,7 @@ func (f *lastRunFinder) jobsWithTargets(view *fsm.View, key string) []string {
 	return f.jobsByTargets[key]
 }
 
-// machines implements [saltclient.Options.LastRun].
+// machines implements [saltclient.Options.MembersByExpression].
 func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []string) {
 	view := f.state.View()
 	key := targetsKey(e.Type, e.Text)
@@ -56,8 +56,8 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []st
 	return readMembers(view, newest), nil
 }
 
-// members implements [saltclient.Options.Members]. It reads the job's newest run on all machines, and the later runs
-// whose failures are still open.
+// members implements [saltclient.Options.LastRunMembers]. It reads the job's newest run on all machines, and the later
+// runs whose failures are still open.
 func (f *lastRunFinder) members(job *model.Job) (m targeting.Members) {
 	view := f.state.View()
 	key := targetsKey(job.TargetType, job.Targets)

@@ -16,9 +16,9 @@ func TestLastRunHasOnlyMachinesThatTheTargetsMatched(t *testing.T) {
 	other.Targets = []string{"db*"}
 	store.Activate(apptest.NewJob("a"), apptest.NewJob("b"), other)
 	failOn := func(job, machine string, named ...string) {
-		request := model.StartRequest{Job: job, Key: machine, Machines: named}
+		request := model.StartRequest{Job: job, IdempotencyKey: machine, Machines: named}
 		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{machine}, Down: []int{0}})
+		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{machine}, DownIndexes: []int{0}})
 	}
 	failOn("b", "gone")
 	failOn("a", "m1")
@@ -43,9 +43,9 @@ func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
 	finder := lastRunFinder{state: store.Store}
 
 	for i, want := range []string{"[] [m1]", "[m1] []"} {
-		request := model.StartRequest{Job: "j", Key: fmt.Sprint(i)}
+		request := model.StartRequest{Job: "j", IdempotencyKey: fmt.Sprint(i)}
 		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, Down: []int{0}})
+		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, DownIndexes: []int{0}})
 		store.Activate(edited)
 
 		members := finder.members(edited)
@@ -60,7 +60,9 @@ func TestMachineThatWasStoredAsHeldIsNoMember(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	job := apptest.NewJob("j")
 	store.Activate(job)
-	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "j", IdempotencyKey: "k",
+	}}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"held", "m1"}})
 	store.MustApply(&fsm.EndTargets{Run: num, Ends: []model.TargetEnd{{
 		From: model.Waiting, State: model.NotStarted,
@@ -80,9 +82,9 @@ func TestRunThatMatchedNothingLeavesNoMembers(t *testing.T) {
 			store := apptest.NewStore(t, nil)
 			job := apptest.NewJob("j")
 			store.Activate(job)
-			store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "1"}})
-			store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: []string{"m1"}, Down: []int{0}})
-			store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "2"}})
+			store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "1"}})
+			store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: []string{"m1"}, DownIndexes: []int{0}})
+			store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: "2"}})
 			store.MustApply(&fsm.EndRun{Run: 2, State: state})
 			finder := lastRunFinder{state: store.Store}
 
@@ -98,7 +100,9 @@ func TestPickedMachinesAreKeptApartFromMembers(t *testing.T) {
 	job := apptest.NewJob("j")
 	job.NumberOfTargets = 1
 	store.Activate(job)
-	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "j", IdempotencyKey: "k",
+	}}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1", "m2"}})
 	finder := lastRunFinder{state: store.Store}
 
@@ -118,7 +122,9 @@ func BenchmarkMembersKey(b *testing.B) {
 	for i := range machines {
 		machines[i] = fmt.Sprint("m", i)
 	}
-	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	num := store.MustApply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "j", IdempotencyKey: "k",
+	}}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines})
 	finder := lastRunFinder{state: store.Store}
 

@@ -43,14 +43,14 @@ type cachedLocalLauncher struct {
 
 func (c *Connections) newLocalLauncher(settings *model.Settings) *local.Launcher {
 	return local.New(local.Options{
-		Base:     LocalStateDir(c.opts.Node),
-		Cluster:  c.opts.ClusterID,
-		URLs:     c.opts.URLs,
-		Secrets:  c.opts.Secrets,
-		Machines: func() []string { return LocalMachines(settings) },
-		Key:      c.opts.PlayedKey, // the key with which a simulated machine proves its identity
-		Node:     c.opts.Node.Name,
-		Withhold: settings.SecretVariables(), // environment variables that wrappers must not inherit
+		StateBaseDir:  LocalStateDir(c.opts.Node),
+		ClusterID:     c.opts.ClusterID,
+		GatewayURLs:   c.opts.GatewayURLs,
+		Secrets:       c.opts.Secrets,
+		Machines:      func() []string { return LocalMachines(settings) },
+		MachineKey:    c.opts.LocalMachineKey, // the key with which a simulated machine proves its identity
+		NodeName:      c.opts.Node.Name,
+		SecretEnvVars: settings.SecretVariables(), // environment variables that wrappers must not inherit
 	})
 }
 
@@ -72,8 +72,8 @@ func LocalMachines(settings *model.Settings) []string {
 
 // LocalStateDir returns the directory that holds the state of the simulated machines on this host.
 func LocalStateDir(n *config.Node) string {
-	if n.LocalState != "" {
-		return n.LocalState
+	if n.SimulatedStateDir != "" {
+		return n.SimulatedStateDir
 	}
 	return local.DefaultStateBaseDir()
 }
@@ -91,7 +91,7 @@ var errDirectStartUnsupported = model.Errorf(model.CodeInvalid,
 func (l saltLauncher) Resolve(
 	ctx context.Context, job model.Job, subset []string, needUp bool,
 ) ([]model.ResolvedMachine, error) {
-	if job.UseWrapper && job.Start == model.StartDirect {
+	if job.UseWrapper && job.StartMode == model.StartDirect {
 		return nil, errDirectStartUnsupported
 	}
 	return l.Masters.Resolve(ctx, job, subset, needUp)

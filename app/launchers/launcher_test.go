@@ -11,7 +11,7 @@ import (
 
 // Job definitions that were activated earlier may still require the wrapper of the Python Saltpeter.
 func TestResolveRejectsDirectStart(t *testing.T) {
-	job := model.Job{UseWrapper: true, Start: model.StartDirect}
+	job := model.Job{UseWrapper: true, StartMode: model.StartDirect}
 	_, err := saltLauncher{}.Resolve(t.Context(), job, nil, false)
 	if !errors.Is(err, errDirectStartUnsupported) {
 		t.Error(err)

@@ -16,13 +16,13 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Master is a connection to the Salt master on this host. Its Run method keeps the connection alive.
+// Master is a connection to the OnSaltMaster master on this host. Its Run method keeps the connection alive.
 type Master interface {
 	saltclient.Master
 	Run(ctx context.Context) error
 }
 
-// FindLocalMaster returns a client for the Salt master on this host, or nil if there is none.
+// FindLocalMaster returns a client for the OnSaltMaster master on this host, or nil if there is none.
 func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	if n.SaltConfig == "" {
 		return nil, nil
@@ -40,22 +40,22 @@ func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	}
 
 	return saltclient.NewBridge(saltclient.BridgeOptions{
-		Name: n.Name, Config: n.SaltConfig, Python: n.SaltPython, Logger: log.With("component", "saltclient"),
+		Name: n.Name, ConfigDir: n.SaltConfig, Python: n.SaltPython, Logger: log.With("component", "saltclient"),
 	}), nil
 }
 
-// listMasters returns all known Salt masters. The master on this host comes first, then the salt-api endpoints, and
-// then the masters on other nodes' hosts.
+// listMasters returns all known OnSaltMaster masters. The master on this host comes first, then the salt-api endpoints,
+// and then the masters on other nodes' hosts.
 func (c *Connections) listMasters() []saltclient.Master {
 	var masters []saltclient.Master
-	if localMaster := c.opts.Own; localMaster != nil {
+	if localMaster := c.opts.LocalMaster; localMaster != nil {
 		masters = append(masters, localMaster)
 	}
 	others := c.opts.Peers.OtherNodeIDs()
 	view := c.opts.State.View()
 	masters = append(masters, c.endpoints.syncConnections(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
-		hostHasMaster := n.Salt
+		hostHasMaster := n.OnSaltMaster
 		if hostHasMaster && slices.Contains(others, n.ID) {
 			masters = append(masters, c.newRemoteMasterClient(n.Name, n.ID, c.opts.Term))
 		}
@@ -63,8 +63,8 @@ func (c *Connections) listMasters() []saltclient.Master {
 	return masters
 }
 
-// newRemoteMasterClient returns a client for the Salt master on another node's host. Requests carry this node's Raft
-// term, so that the other node can reject Salt commands from a former leader.
+// newRemoteMasterClient returns a client for the OnSaltMaster master on another node's host. Requests carry this node's
+// Raft term, so that the other node can reject OnSaltMaster commands from a former leader.
 func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.RemoteMaster {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
@@ -73,13 +73,13 @@ func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64)
 		}
 		return b, err
 	}
-	return &saltclient.RemoteMaster{Node: name, Ask: send, Term: term}
+	return &saltclient.RemoteMaster{Node: name, RoundTrip: send, Term: term}
 }
 
-// Serve passes another node's request to the Salt master on this host, and returns the response.
-func (c *Connections) Serve(ctx context.Context, request []byte) ([]byte, error) {
-	if c.opts.Own == nil {
+// HandleSaltRequest passes another node's request to the OnSaltMaster master on this host, and returns the response.
+func (c *Connections) HandleSaltRequest(ctx context.Context, request []byte) ([]byte, error) {
+	if c.opts.LocalMaster == nil {
 		return nil, errors.New("this node does not run on a Salt master")
 	}
-	return saltclient.ServeRemote(ctx, c.opts.Own, c.opts.Cluster.Status().Term, request)
+	return saltclient.ServeRemote(ctx, c.opts.LocalMaster, c.opts.Cluster.Status().Term, request)
 }

@@ -31,10 +31,10 @@ func (m *publishCounter) Publish(context.Context, *saltclient.Publication) ([]st
 func TestFollowerPublishesOnlyForCurrentLeader(t *testing.T) {
 	master := &publishCounter{}
 	follower := &Connections{opts: Options{
-		Own: master, Cluster: clusterInTerm{term: 5}, Term: func() uint64 { return 0 },
+		LocalMaster: master, Cluster: clusterInTerm{term: 5}, Term: func() uint64 { return 0 },
 	}}
 	publishInTerm := func(term uint64) error {
-		remote := saltclient.RemoteMaster{Ask: follower.Serve, Term: func() uint64 { return term }}
+		remote := saltclient.RemoteMaster{RoundTrip: follower.HandleSaltRequest, Term: func() uint64 { return term }}
 		_, err := remote.Publish(t.Context(), &saltclient.Publication{Function: "test.ping"})
 		return err
 	}

@@ -35,7 +35,7 @@ type matchRequest struct {
 // MatchJob is like Match, but returns the machines that a run of the job would have. It prefers the leader's answer,
 // because only the leader can ask minions through all masters.
 func (c *Connections) MatchJob(ctx context.Context, job *model.Job, shouldPing bool) (api.Matched, error) {
-	if c.opts.Term() == 0 && c.Client.Judged(job) && c.opts.Cluster.Status().LeaderID != "" {
+	if c.opts.Term() == 0 && c.Client.NeedsMatchConfirmation(job) && c.opts.Cluster.Status().LeaderID != "" {
 		matched, err := peer.AskLeader[api.Matched](
 			cluster.WithLeaderWait(ctx, time.Second), c.opts.Peers, peer.MatchJob, matchRequest{job, shouldPing})
 		// If the leader can't be reached, this node's own masters must do.
@@ -55,7 +55,7 @@ func (c *Connections) matchHere(ctx context.Context, job *model.Job, shouldPing 
 	settings := c.settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {
-		return api.Matched{}, noMasterError(c.Problem())
+		return api.Matched{}, noMasterError(c.Fault())
 	}
 
 	result := api.Matched{
@@ -135,7 +135,7 @@ func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher
 func (c *Connections) addSaltMatches(ctx context.Context, job *model.Job, result *api.Matched) error {
 	matches, unchecked, masterErrs, err := c.Client.ExplainMatch(ctx, job)
 	switch {
-	case errors.Is(err, saltclient.ErrExpression):
+	case errors.Is(err, saltclient.ErrInvalidExpression):
 		return model.Errorf(model.CodeConfig, "%s: %s: %s",
 			result.TargetType, strings.Join(result.Targets, ","), health.OneLine(err)).
 			WithHint("correct the job's targets or target_type; " +
@@ -148,7 +148,7 @@ func (c *Connections) addSaltMatches(ctx context.Context, job *model.Job, result
 
 	result.Unchecked = unchecked
 	for _, masterErr := range masterErrs {
-		result.Failed = append(result.Failed, masterErr.Error())
+		result.MasterErrors = append(result.MasterErrors, masterErr.Error())
 	}
 	// A machine is known if at least one master has accepted its key.
 	for _, match := range matches {

@@ -23,8 +23,8 @@ const (
 		"or set launcher: local in saltpeter_config to simulate the machines on this host"
 )
 
-// Problem returns a user-facing explanation of why no machine can be reached, or "" if machines are reachable.
-func (c *Connections) Problem() string {
+// Fault returns a user-facing explanation of why no machine can be reached, or "" if machines are reachable.
+func (c *Connections) Fault() string {
 	if c.settings().Launcher == model.LauncherLocal {
 		return ""
 	}
@@ -37,11 +37,11 @@ func (c *Connections) Problem() string {
 	var problems []string
 	anySilent := false
 	for _, s := range states {
-		errorText := s.Failing
-		if errorText == "" && !s.Silent {
+		errorText := s.ErrText
+		if errorText == "" && !s.NoMinionReplies {
 			return ""
 		}
-		if s.Silent {
+		if s.NoMinionReplies {
 			anySilent = true
 		}
 		problems = append(problems, cmp.Or(errorText, silentMasterProblem(s.Name, s.Health.Minions)))
@@ -88,16 +88,16 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 		m := api.SaltMaster{
 			Name:       s.Name,
 			Version:    s.Health.Version,
-			Problem:    s.Failing,
-			Notes:      s.Health.Notes,
+			Problem:    s.ErrText,
+			Notes:      s.Health.Warnings,
 			Since:      api.Time(s.Since.UnixMilli()),
-			PingMillis: s.Health.Took.Milliseconds(),
+			PingMillis: s.Health.ResponseTime.Milliseconds(),
 			Minions:    s.Health.Minions,
-			Silent:     s.Silent,
-			Waiting:    s.Waiting,
+			Silent:     s.NoMinionReplies,
+			Waiting:    s.QueuedCalls,
 			InFlight:   s.InFlight,
 		}
-		if s.Unasked {
+		if s.IsUnchecked {
 			m.Problem = s.Name + ": not asked yet"
 		}
 		out = append(out, m)
@@ -117,7 +117,8 @@ func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 
 		// Minions may be connected to just one of several masters. As long as any master reaches them, a note will do.
 		if anyResponsive {
-			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ") // no "; " if Notes was empty
+			// no "; " if Warnings was empty
+			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ")
 		} else {
 			m.Problem = silentMasterProblem(m.Name, m.Minions)
 		}

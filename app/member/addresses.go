@@ -18,7 +18,7 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 		addrs, err := m.opts.Lookup(ctx, host)
 		// The name was valid when this node became a member, so a DNS outage must not stop the node. The
 		// placeholder is never advertised: AdvertiseHostPort uses the lookup only to validate the name.
-		if err != nil && m.Standing == Clustered {
+		if err != nil && m.State == Clustered {
 			return stubDNSLookup(host)
 		}
 		return addrs, err

@@ -29,15 +29,15 @@ func (o *ClusterAdmin) Init(ctx context.Context, by model.Actor, force bool) (ap
 	return out, nil
 }
 
-// Moved forces the cluster to accept this node's new address. The user must have confirmed that the node has really
-// moved, and that no other node is using a copy of its data directory.
-func (o *ClusterAdmin) Moved(ctx context.Context, by model.Actor) (api.Member, error) {
-	if state := o.Membership.Standing; state != Clustered {
+// ConfirmMove forces the cluster to accept this node's new address. The user must have confirmed that the node has
+// really moved, and that no other node is using a copy of its data directory.
+func (o *ClusterAdmin) ConfirmMove(ctx context.Context, by model.Actor) (api.Member, error) {
+	if state := o.Membership.State; state != Clustered {
 		return api.Member{}, model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster of several nodes")
 	}
 	// Insist asks the voters to approve the new address again, and now accepts a simple majority.
-	if refusal := o.Membership.node.Insist(ctx); refusal != "" {
+	if refusal := o.Membership.node.ForceAddressChange(ctx); refusal != "" {
 		return api.Member{}, model.Errorf(model.CodeConflict, "%s", refusal)
 	}
 
@@ -54,22 +54,22 @@ func (o *ClusterAdmin) Remove(ctx context.Context, by model.Actor, node string, 
 	if retried && model.CodeOf(err) == model.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
-	remainingVoters := resp.Left
+	remainingVoters := resp.RemainingVoters
 	return api.Removed{ID: resp.ID, Name: resp.Name, Voters: remainingVoters}, err
 }
 
 // Leave removes this node from the cluster.
 func (o *ClusterAdmin) Leave(ctx context.Context, by model.Actor, force bool) (api.Removed, error) {
-	state := o.Membership.Standing
-	if state == Waiting || state == Removed { // a waiting node has not been admitted yet
+	state := o.Membership.State
+	if state == Joining || state == Removed { // a waiting node has not been admitted yet
 		return api.Removed{}, model.Errorf(model.CodeConflict, "this node is not a member of a cluster")
 	}
 	return o.Remove(ctx, by, o.Roster.ID, force)
 }
 
-// Transfer asks the leader to transfer leadership to the given node, and waits until the new leader is known. If node
-// is empty, any voter may take over.
-func (o *ClusterAdmin) Transfer(ctx context.Context, by model.Actor, node string) (api.Transferred, error) {
+// TransferLeader asks the leader to transfer leadership to the given node, and waits until the new leader is known. If
+// node is empty, any voter may take over.
+func (o *ClusterAdmin) TransferLeader(ctx context.Context, by model.Actor, node string) (api.Transferred, error) {
 	start := time.Now()
 	oldLeaderID := o.Membership.node.Status().LeaderID
 	if oldLeaderID == "" {

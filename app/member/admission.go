@@ -30,10 +30,10 @@ type Admitter struct {
 	Committer  *commit.Committer
 	Roster     commit.NodeDirectory
 	Node       Leader
-	// KeepCopies returns an error if the leaving member has the only copy of some output.
-	KeepCopies func(ctx context.Context, leaving cluster.Member, force bool) error
-	Wall       func() time.Time // the wall clock
-	Log        *slog.Logger
+	// CheckRemoval returns an error if the leaving member has the only copy of some output.
+	CheckRemoval func(ctx context.Context, leaving cluster.Member, force bool) error
+	Wall         func() time.Time // the wall clock
+	Log          *slog.Logger
 }
 
 // ValidateJoin checks the name and version of a node that wants to join. It returns the reason for rejecting the node.
@@ -49,7 +49,7 @@ func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (r
 				req.Name, m.Addr), nil
 		}
 	}
-	version := commit.DecodeVersionInfo(req.Program) // Program describes the joining node's binary
+	version := commit.DecodeVersionInfo(req.VersionInfo) // Program describes the joining node's binary
 	if reason := a.Committer.CheckVersion(version); reason != "" {
 		return reason, nil
 	}
@@ -71,10 +71,10 @@ type AdminRequest struct {
 
 // AdminResponse is the leader's response to an [AdminRequest].
 type AdminResponse struct {
-	_        struct{} `cbor:",toarray"`
-	ID, Name string   // the removed node, or the requested successor if it is the leader already
-	Left     int      // number of voters that remain after a removal
-	Term     uint64
+	_               struct{} `cbor:",toarray"`
+	ID, Name        string   // the removed node, or the requested successor if it is the leader already
+	RemainingVoters int      // number of voters that remain after a removal
+	Term            uint64
 }
 
 // Remove removes a member from the cluster. It is the leader's side of [ClusterAdmin.Remove].
@@ -85,7 +85,7 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 	}
 	name := a.Roster.NameOf(m.ID)
 
-	if err := a.KeepCopies(ctx, m, req.Force); err != nil {
+	if err := a.CheckRemoval(ctx, m, req.Force); err != nil {
 		return AdminResponse{}, err
 	}
 	if err := a.Node.Remove(ctx, m.ID, req.Force); err != nil {
@@ -98,7 +98,7 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnvelope(out.Term)); err != nil {
 		a.Log.Debug("failed to delete the removed node's record, will retry", "node", name, "err", err)
 	}
-	out.Left = a.countVoters()
+	out.RemainingVoters = a.countVoters()
 	return out, nil
 }
 
@@ -109,14 +109,15 @@ func (a *Admitter) countVoters() int {
 // RecordVoters commits the number of voters, if it has changed.
 func (a *Admitter) RecordVoters(ctx context.Context, env fsm.Envelope) error {
 	count := a.countVoters()
-	if recorded, _ := a.Roster.State.View().Voters(); recorded == count {
+	if recorded, _ := a.Roster.State.View().VoterCount(); recorded == count {
 		return nil
 	}
 	_, err := a.Committer.Propose(ctx, cluster.Normal, env, &fsm.SetVoters{Count: count})
 	return err
 }
 
-// TransferLeadership lets another node take over as the leader. It is the leader's side of [ClusterAdmin.Transfer].
+// TransferLeadership lets another node take over as the leader. It is the leader's side of
+// [ClusterAdmin.TransferLeader].
 func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (AdminResponse, error) {
 	// If the request names no node, successor stays empty and any voter may take over.
 	var successor cluster.Member

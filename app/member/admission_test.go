@@ -47,7 +47,7 @@ func TestAdmitterRejectsDuplicateName(t *testing.T) {
 		{"3", "sp-3", ""},
 	} {
 		reason, err := admitter.ValidateJoin(t.Context(), cluster.JoinRequest{
-			ID: req.id, Name: req.name, Program: commit.EncodeVersionInfo(),
+			ID: req.id, Name: req.name, VersionInfo: commit.EncodeVersionInfo(),
 		})
 		if err != nil || (reason == "") != (req.takenBy == "") || !strings.Contains(reason, req.takenBy) {
 			t.Errorf("join of %s as %s: reason %q, error %v, want the name's owner to be %q",
@@ -72,13 +72,13 @@ func TestAdmitterRejectsOlderProgram(t *testing.T) {
 	}
 	older := commit.LocalVersionInfo()
 	older.Version = "0.9"
-	older.Knows.Commands = int(fsm.NewestRules().Code()) - 1
+	older.Capabilities.MaxCommandCode = int(fsm.NewestRules().Code()) - 1
 	program, err := cbor.Marshal(older)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	reason, err := admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "2", Name: "sp-2", Program: program})
+	reason, err := admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "2", Name: "sp-2", VersionInfo: program})
 
 	const want = "its program (version 0.9) is older than what this cluster uses"
 	if err != nil || !strings.Contains(reason, want) {

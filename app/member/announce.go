@@ -23,18 +23,18 @@ const (
 
 // NodeInfo is what a node publishes about itself in the replicated state, in addition to its name and version.
 type NodeInfo struct {
-	Gateway string // URL at which wrappers reach the node; empty if it has no gateway
-	Files   string // digest of the node's configuration files
-	Over    string // digest of the configuration that was active when the node's own files last changed
-	Salt    bool   // the node runs on a Salt master's host
+	GatewayURL     string // URL at which wrappers reach the node; empty if it has no gateway
+	FilesDigest    string // digest of the node's configuration files
+	BaseDigest     string // digest of the configuration that was active when the node's own files last changed
+	HasLocalMaster bool   // the node runs on a HasLocalMaster master's host
 }
 
 // Announcer keeps this node's record in the replicated state up to date. All exported fields are required.
 type Announcer struct {
-	Roster commit.NodeDirectory
-	Peers  *peer.Client
-	Facts  func() NodeInfo
-	Log    *slog.Logger
+	Roster   commit.NodeDirectory
+	Peers    *peer.Client
+	NodeInfo func() NodeInfo
+	Log      *slog.Logger
 
 	agedLogIndex atomic.Uint64 // an index that this node's log reached at least minAnnouncedIndexAge ago
 }
@@ -42,20 +42,20 @@ type Announcer struct {
 // OwnRecord returns the record that the replicated state should have for this node.
 func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	self := commit.LocalVersionInfo().ToNodeRecord(a.Roster.ID, a.Roster.Name)
-	facts := a.Facts()
-	self.Gateway = facts.Gateway
-	self.Files = facts.Files
-	self.Salt = facts.Salt
+	facts := a.NodeInfo()
+	self.Gateway = facts.GatewayURL
+	self.FilesDigest = facts.FilesDigest
+	self.OnSaltMaster = facts.HasLocalMaster
 
 	// A leader of the previous release refuses these fields until it knows every member's version, which this record
 	// announces.
 	if a.Roster.State.View().HasMinimumRules() {
-		self.FilesOver = facts.Over
+		self.FilesBaseDigest = facts.BaseDigest
 		self.Host, _ = os.Hostname() // without it, only the node's name identifies its host
 	}
 
 	// self.Log is the announced Raft log index. It never decreases, not even after a restart.
-	self.Log = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).Log)
+	self.MinLogIndex = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).MinLogIndex)
 	return self
 }
 

@@ -33,18 +33,18 @@ func TestAgedIndexTracker(t *testing.T) {
 func TestOwnRecordOmitsNewerFieldsWithoutMinimumRules(t *testing.T) {
 	store := apptest.NewStoreWithRules(t, fsm.BaseCode)
 	announcer := &Announcer{
-		Roster: commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
-		Facts:  func() NodeInfo { return NodeInfo{Over: "digest"} },
+		Roster:   commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
+		NodeInfo: func() NodeInfo { return NodeInfo{BaseDigest: "digest"} },
 	}
 
 	before := announcer.OwnRecord()
 	store.MustApply(&fsm.Rules9{})
 	after := announcer.OwnRecord()
 
-	if before.FilesOver != "" || before.Host != "" || !before.Capabilities().Supports(fsm.MinimumCode) {
+	if before.FilesBaseDigest != "" || before.Host != "" || !before.Capabilities().Supports(fsm.MinimumCode) {
 		t.Errorf("record before the rules = %+v, want the version, but neither FilesOver nor Host", before)
 	}
-	if after.FilesOver != "digest" || after.Host == "" {
+	if after.FilesBaseDigest != "digest" || after.Host == "" {
 		t.Errorf("record after the rules = %+v, want FilesOver and Host", after)
 	}
 }

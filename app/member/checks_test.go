@@ -16,7 +16,7 @@ func TestProblemOutlastsOnlyShortGaps(t *testing.T) {
 	var admin ClusterAdmin
 	observe := func(second int64, result api.Health) int64 {
 		admin.checked.Store(admin.lastCheck().next(result, time.Unix(second, 0)))
-		return admin.ProblemSince(alert).Unix()
+		return admin.CauseSince(alert).Unix()
 	}
 
 	observe(100, broken)
@@ -44,7 +44,7 @@ func TestMissingReserveIsTimedForEachNode(t *testing.T) {
 	i := slices.IndexFunc(alerts, func(a model.Alert) bool { return a.Kind == model.AlertQuorum })
 	var got []int64
 	for _, cause := range health.CausesOf(alerts[i]) {
-		got = append(got, admin.ProblemSince(cause).Unix())
+		got = append(got, admin.CauseSince(cause).Unix())
 	}
 	if !slices.Equal(got, []int64{0, 1}) {
 		t.Errorf("the causes began at %v, want 0 for the alert and 1 for n2", got)

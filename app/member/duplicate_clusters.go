@@ -96,7 +96,7 @@ func (m *Membership) DuplicateClusters() map[string]string {
 //   - This node can't take part in elections, because the other members have not confirmed its address.
 //   - Another cluster uses the same key.
 //
-// [Membership.Problem] reports all other problems with the membership.
+// [Membership.NotWorkingReason] reports all other problems with the membership.
 func (m *Membership) Faults() []string {
 	return append(m.unconfirmedAddressFaults(), health.DescribeDuplicates(m.ClusterID, m.DuplicateClusters())...)
 }
@@ -104,7 +104,8 @@ func (m *Membership) Faults() []string {
 // unconfirmedAddressFaults returns a fault message while this node is waiting for the other members to confirm its
 // address. During that time, the node can't take part in elections. It returns nil once the address is confirmed.
 func (m *Membership) unconfirmedAddressFaults() []string {
-	if reason := m.node.Status().Silent; reason != "" && m.Standing != Removed { // a removed node has no address
+	// A removed node has no address.
+	if reason := m.node.Status().RaftBlockedReason; reason != "" && m.State != Removed {
 		return []string{reason}
 	}
 	return nil
@@ -115,7 +116,7 @@ func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 	// A formerly standalone node sends its ID in place of an address. It is no duplicate, because it starts no jobs
 	// while it is configured to join.
 	senderIsStandalone := req.Addr == req.ID
-	if m.Standing == Clustered && !senderIsStandalone {
+	if m.State == Clustered && !senderIsStandalone {
 		m.duplicates.add(req.Addr, req.ClusterID, false)
 	}
 }
@@ -143,7 +144,7 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context, unreached []s
 		if resp.err != nil {
 			continue
 		}
-		inActiveCluster := resp.ClusterID != "" && !resp.Idle // an idle node runs alone and makes no decisions
+		inActiveCluster := resp.ClusterID != "" && !resp.RefusesJoins // an idle node runs alone and makes no decisions
 		if isFork := m.node.IsFork(resp.JoinResponse); isFork || (inActiveCluster && resp.ClusterID != m.ClusterID) {
 			m.duplicates.add(addr, resp.ClusterID, isFork)
 		} else {
@@ -169,7 +170,7 @@ func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[stri
 	}
 
 	identify := func(ctx context.Context, node cluster.Member) (result joinResponseOrError, keep bool) {
-		result.JoinResponse, result.err = m.node.Who(ctx, node.Addr)
+		result.JoinResponse, result.err = m.node.Identify(ctx, node.Addr)
 		return result, !m.isOwnResponse(result)
 	}
 	return peer.AskAllWithin(ctx, identifyTimeout, nodes, identify)
@@ -177,5 +178,5 @@ func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[stri
 
 // isOwnResponse reports whether resp came from this process, which means that the node sent its request to itself.
 func (m *Membership) isOwnResponse(resp joinResponseOrError) bool {
-	return resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance()
+	return resp.err == nil && resp.Instance != "" && resp.Instance == m.node.InstanceID()
 }

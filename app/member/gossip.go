@@ -35,7 +35,7 @@ func (NoGossip) Close() error { return nil }
 //
 // filesDigest returns the digest of the node's configuration files, and wall returns its wall clock time.
 func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func() string, wall func() time.Time) Gossip {
-	if m.Standing != Clustered {
+	if m.State != Clustered {
 		return NoGossip{}
 	}
 	advertise, err := m.AdvertiseAddr()
@@ -45,21 +45,21 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 
 	metadata := func() gossip.NodeMetadata {
 		return gossip.NodeMetadata{
-			Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
+			Name: m.opts.Node.Name, NodeAddr: advertise, Version: buildinfo.Version(), FilesDigest: filesDigest(),
 		}
 	}
 	g, err := gossip.Open(gossip.Config{
-		ID:        m.NodeID,
-		Cluster:   m.ClusterID,
-		Keys:      keys,
-		Listen:    listen,
-		Advertise: advertise,
-		About:     metadata,
-		Members:   m.memberHosts,
-		Elsewhere: m.hostsToJoin, // more hosts at which to look for members
-		Lookup:    m.opts.Lookup,
-		Wall:      wall,
-		Log:       m.opts.Log,
+		ID:             m.NodeID,
+		ClusterID:      m.ClusterID,
+		Keys:           keys,
+		Listen:         listen,
+		Advertise:      advertise,
+		Metadata:       metadata,
+		Members:        m.memberHosts,
+		AlternateHosts: m.hostsToJoin, // more hosts at which to look for members
+		Lookup:         m.opts.Lookup,
+		Wall:           wall,
+		Log:            m.opts.Log,
 	})
 	if err != nil {
 		return m.continueWithoutGossip(err)
@@ -105,7 +105,7 @@ func (m *Membership) AlternateAddresses(g Gossip) []string {
 		return out
 	}
 	for _, p := range g.Peers() {
-		addr := p.About.Node // the address that the peer advertises
+		addr := p.Metadata.NodeAddr // the address that the peer advertises
 		if addr != "" && !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}

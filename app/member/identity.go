@@ -50,8 +50,8 @@ const (
 	// Undecided means that a formerly standalone node is now configured to join other nodes. It starts no jobs, because
 	// those nodes may already be running the same jobs.
 	Undecided
-	// Waiting means that the node is asking to be admitted to a cluster. It never forms a cluster on its own.
-	Waiting
+	// Joining means that the node is asking to be admitted to a cluster. It never forms a cluster on its own.
+	Joining
 	// Clustered means that the node belongs to a cluster that may have several nodes, and accepts their connections.
 	Clustered
 	// Removed means that the node was removed from its cluster.
@@ -65,7 +65,7 @@ func (id *nodeIdentity) state() State {
 	case id.Removed != "":
 		return Removed
 	case id.ClusterID == "":
-		return Waiting
+		return Joining
 	case id.Several:
 		return Clustered
 	default:

@@ -51,7 +51,7 @@ func TestIdentityState(t *testing.T) {
 		want State
 	}{
 		"as before there were clusters": {nodeIdentity{NodeID: "n", ClusterID: "c"}, Standalone},
-		"to be admitted":                {nodeIdentity{NodeID: "n"}, Waiting},
+		"to be admitted":                {nodeIdentity{NodeID: "n"}, Joining},
 		"a member": {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Log: true},
 			Clustered},
 		"removed": {nodeIdentity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"},

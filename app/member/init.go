@@ -16,7 +16,7 @@ import (
 // It fails if a node named by --join may already belong to a cluster. force overrides that check. Use it only if no
 // such cluster exists or ever will.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
-	state := m.Standing // as of this node's startup
+	state := m.State // as of this node's startup
 	if state == Removed {
 		return "", model.Errorf(model.CodeConflict, "%w", ErrRemoved).WithHint("%s", m.removalReason())
 	}
@@ -32,7 +32,7 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 	}
 
 	// A node that is waiting to be admitted has no cluster yet, so it founds one.
-	if state == Waiting {
+	if state == Joining {
 		const isFounder = true
 		return m.saveClusterIDAndRestart(uuid.NewV4().String(), isFounder)
 	}
@@ -63,7 +63,7 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 			unreachable = append(unreachable, addr+" has a different key than this node")
 		case resp.err != nil:
 			unreachable = append(unreachable, addr+" does not answer")
-		case resp.ClusterID != "" && !resp.Idle: // an idle node runs alone and makes no decisions
+		case resp.ClusterID != "" && !resp.RefusesJoins: // an idle node runs alone and makes no decisions
 			clustered = append(clustered, fmt.Sprintf("%s belongs to cluster %s", addr, resp.ClusterID))
 		}
 	}

@@ -32,14 +32,15 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 		if verdict.Outcome == cluster.Admitted {
 			return m.restartAsMember(verdict.ClusterID)
 		}
-		// NewID invites a refused node to retry under another ID. Only a Waiting node may, as it is in no cluster yet.
-		if verdict.NewID && m.Standing == Waiting {
+		// MayRetryWithNewID invites a refused node to retry under another ID. Only a Joining node may, as it is in no
+		// cluster yet.
+		if verdict.MayRetryWithNewID && m.State == Joining {
 			return m.restartWithNewID(reason)
 		}
 
 		// Tell the user why the node is still waiting. Log the reason only when it changes.
 		noDecision := verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch
-		ranAloneBefore := m.Standing == Undecided
+		ranAloneBefore := m.State == Undecided
 		if noDecision && ranAloneBefore {
 			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
 				"start a cluster with its data, or empty its data directory to let it join"

@@ -10,7 +10,7 @@ import (
 // instanceOnlyCluster is a Cluster that knows only its instance ID.
 type instanceOnlyCluster struct{ Cluster }
 
-func (instanceOnlyCluster) Instance() string { return "self" }
+func (instanceOnlyCluster) InstanceID() string { return "self" }
 
 // One of the join addresses may lead to the node itself, which always has the same key.
 func TestJoinKeyMismatchIgnoresOwnResponse(t *testing.T) {

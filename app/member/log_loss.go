@@ -19,7 +19,7 @@ import (
 // checkAndRecordRaftLogExists returns an error if this node has lost its Raft log. The first time that it finds entries
 // in the log, it notes this in node.json. Later calls use that note to detect the loss.
 func (m *Membership) checkAndRecordRaftLogExists() error {
-	if isAlone := m.IsStandalone() && !m.opts.Static; !isAlone && m.Standing != Clustered {
+	if isAlone := m.IsStandalone() && !m.opts.Static; !isAlone && m.State != Clustered {
 		return nil
 	}
 
@@ -46,8 +46,8 @@ func (m *Membership) checkMayReturn() error {
 	defer cancel()
 
 	// originalAddr is set if the node that the directory was copied from is still running.
-	objection := m.node.CheckReturn(ctx)
-	reason, originalAddr := objection.Reason, objection.At
+	objection := m.node.CheckRejoin(ctx)
+	reason, originalAddr := objection.Reason, objection.KnownAddr
 	switch {
 	case objection.Recovered:
 		return cmp.Or(m.recordRemoval(objection), ErrRestart)
@@ -65,8 +65,8 @@ func (m *Membership) checkMayReturn() error {
 // HadLog reports whether this node has had a Raft log. It must then never begin a new one by itself.
 func (m *Membership) HadLog() bool { return m.identity().Log }
 
-// AddRemedy adds a hint to an error from cluster.Open, if the error is about damage.
-func (m *Membership) AddRemedy(err error) error {
+// AddDamageHint adds a hint to an error from cluster.Open, if the error is about damage.
+func (m *Membership) AddDamageHint(err error) error {
 	if cluster.IsDamage(err) {
 		return m.newDataLossError("%w", err)
 	}
@@ -76,7 +76,7 @@ func (m *Membership) AddRemedy(err error) error {
 // newDataLossError returns an error saying that this node has lost acknowledged log entries. Its hint names the remedy.
 func (m *Membership) newDataLossError(format string, args ...any) error {
 	hint := "run saltpeter recover with this node's flags: it says what it can keep, and asks first"
-	if m.Standing == Clustered || m.opts.Static {
+	if m.State == Clustered || m.opts.Static {
 		hint = fmt.Sprintf("on another node: %s; then empty this data directory, except a key, and start with --join\n"+
 			"only if there is no other node, %s", plain.SpctlCommand("cluster remove", m.opts.Node.Name), hint)
 	}

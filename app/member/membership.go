@@ -24,23 +24,23 @@ var ErrRemoved = errors.New("this node was removed from its cluster")
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
-	// Outdated asks the other members whether this node's data directory is an old copy. It returns a non-empty reason
-	// if a member says so. If another process is using this node's ID, the second result may hold that process's
+	// CheckOutdated asks the other members whether this node's data directory is an old copy. It returns a non-empty
+	// reason if a member says so. If another process is using this node's ID, the second result may hold that process's
 	// address.
-	Outdated(ctx context.Context) (reason, original string)
-	// CheckReturn returns a member's objection to this node's start, or the zero value.
-	CheckReturn(ctx context.Context) cluster.JoinResponse
-	// IsFork reports whether an answer to Who comes from a part of this cluster with its own leader.
+	CheckOutdated(ctx context.Context) (reason, original string)
+	// CheckRejoin returns a member's objection to this node's start, or the zero value.
+	CheckRejoin(ctx context.Context) cluster.JoinResponse
+	// IsFork reports whether an answer to Identify comes from a part of this cluster with its own leader.
 	IsFork(resp cluster.JoinResponse) bool
 	LinkStats() cluster.LinkStats
 	RequestJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
-	// Who returns the identity and cluster of the node at addr.
-	Who(ctx context.Context, addr string) (cluster.JoinResponse, error)
-	// Instance returns a random ID of this process.
-	Instance() string
-	// Insist checks this node's new address again, and requires approval from only a simple majority of the voters. It
-	// returns "" on success, or else the reason why the node is still blocked.
-	Insist(ctx context.Context) (reason string)
+	// Identify returns the identity and cluster of the node at addr.
+	Identify(ctx context.Context, addr string) (cluster.JoinResponse, error)
+	// InstanceID returns a random ID of this process.
+	InstanceID() string
+	// ForceAddressChange checks this node's new address again, and requires approval from only a simple majority of the
+	// voters. It returns "" on success, or else the reason why the node is still blocked.
+	ForceAddressChange(ctx context.Context) (reason string)
 }
 
 // Options configures a [Membership].
@@ -56,11 +56,11 @@ type Options struct {
 }
 
 // Membership manages this node's identity and its place in a cluster. It stores both in node.json. If the node is not a
-// working member, [Membership.Problem] explains why.
+// working member, [Membership.NotWorkingReason] explains why.
 type Membership struct {
-	// NodeID, ClusterID and Standing hold the node's identity and state at startup. They change only on a restart.
+	// NodeID, ClusterID and State hold the node's identity and state at startup. They change only on a restart.
 	NodeID, ClusterID string
-	Standing          State
+	State             State
 
 	opts       Options
 	node       Cluster // nil until Attach
@@ -86,7 +86,7 @@ func Open(opts Options) (*Membership, error) {
 	return &Membership{
 		NodeID:     id.NodeID,
 		ClusterID:  id.ClusterID,
-		Standing:   state,
+		State:      state,
 		opts:       opts,
 		startedAt:  time.Now(),
 		restart:    make(chan error, 1),
@@ -125,14 +125,14 @@ func (m *Membership) joinOrWatchMembership(ctx context.Context) error {
 	if m.opts.Static {
 		return nil
 	}
-	switch m.Standing {
-	case Waiting, Undecided:
+	switch m.State {
+	case Joining, Undecided:
 		return m.joinUntilAdmitted(ctx)
 	case Clustered:
 		return m.watchMembership(ctx)
 	case Removed:
 		m.setProblem(ErrRemoved.Error() + ": " + m.removalReason())
-		m.opts.Log.Error("this node is idle", "err", m.Problem())
+		m.opts.Log.Error("this node is idle", "err", m.NotWorkingReason())
 	}
 	return nil
 }
@@ -192,14 +192,14 @@ func (m *Membership) IsFounder() bool { return m.identity().Found }
 
 // IsServing reports whether this node is standalone or a member of a cluster. If not, the node accepts no wrappers, and
 // has no meaningful logs or replicated state.
-func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
+func (m *Membership) IsServing() bool { return m.State == Standalone || m.State == Clustered }
 
 // IsStandalone reports whether this node is standalone, meaning that no other node connects to it.
-func (m *Membership) IsStandalone() bool { return m.Standing == Standalone || m.Standing == Undecided }
+func (m *Membership) IsStandalone() bool { return m.State == Standalone || m.State == Undecided }
 
 // CheckWorking returns nil if this node is a working member, and otherwise an error that explains why it is not.
 func (m *Membership) CheckWorking() error {
-	if reason := m.Problem(); reason != "" {
+	if reason := m.NotWorkingReason(); reason != "" {
 		return errors.New(reason)
 	}
 	if !m.IsServing() {
@@ -208,14 +208,14 @@ func (m *Membership) CheckWorking() error {
 	return nil
 }
 
-// Problem explains why this node is not a working member. It returns "" if no problem is known.
-func (m *Membership) Problem() string {
+// NotWorkingReason explains why this node is not a working member. It returns "" if no problem is known.
+func (m *Membership) NotWorkingReason() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.problem
 }
 
-// setProblem sets the text that Problem returns, and reports whether it changed.
+// setProblem sets the text that NotWorkingReason returns, and reports whether it changed.
 func (m *Membership) setProblem(reason string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

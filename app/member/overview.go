@@ -23,7 +23,7 @@ import (
 )
 
 // ClusterAdmin serves the cluster API on any node: status, health, and operations such as removing a member. All fields
-// except Masters, SaltProblem, Retention and OwnBacklog are required.
+// except Masters, SaltFault, RetentionAlerts and OwnBacklog are required.
 type ClusterAdmin struct {
 	Membership *Membership
 	Roster     commit.NodeDirectory
@@ -32,10 +32,10 @@ type ClusterAdmin struct {
 	Gossip     Gossip
 	// Masters returns the status of the Salt masters. If it is nil, they are not checked.
 	Masters func(context.Context) []api.SaltMaster
-	// SaltProblem returns why no Salt master can start commands, or "" if one can. It may be nil.
-	SaltProblem func() string
-	// Retention returns warnings if run history is being deleted earlier than configured. It may be nil.
-	Retention func() []model.Alert
+	// SaltFault returns why no Salt master can start commands, or "" if one can. It may be nil.
+	SaltFault func() string
+	// RetentionAlerts returns warnings if run history is being deleted earlier than configured. It may be nil.
+	RetentionAlerts func() []model.Alert
 	// OwnBacklog returns the work that waits on this node. It may be nil.
 	OwnBacklog func() backlog.ByJob
 	Wall       func() time.Time
@@ -57,7 +57,7 @@ func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 	status.Schedules = SummarizeSchedules(o.Roster.State.View(), o.Wall())
 	for i := range status.Members {
 		member := &status.Members[i]
-		leaderStats := hosts[member.ID].Leads
+		leaderStats := hosts[member.ID].LeaderStats
 		if member.Leader && leaderStats != nil {
 			addLeaderStats(&status, leaderStats)
 		}
@@ -67,7 +67,7 @@ func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 
 // Health checks the cluster and all its members.
 func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
-	if o.Membership.Standing == Clustered {
+	if o.Membership.State == Clustered {
 		o.Membership.scanForDuplicateClusters(ctx, nil) // a member that is down would delay the answer
 	}
 
@@ -77,9 +77,9 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 
 // check makes the health checks on the results of Inspect.
 func (o *ClusterAdmin) check(ctx context.Context, status api.Cluster, hosts map[string]health.HostReport) api.Health {
-	sources := health.Sources{Masters: o.Masters, SaltProblem: o.SaltProblem, Retention: o.Retention}
+	sources := health.Sources{Masters: o.Masters, SaltFault: o.SaltFault, RetentionAlerts: o.RetentionAlerts}
 	facts := sources.Gather(ctx, &status, hosts, o.Roster.State.View(), o.Wall)
-	facts.Duplicates = o.Membership.DuplicateClusters()
+	facts.DuplicateClusters = o.Membership.DuplicateClusters()
 	return facts.Check()
 }
 
@@ -97,9 +97,9 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 // queryMembers is like Inspect, but adds nothing to the log.
 func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{
-		ID:      o.Membership.ClusterID,
-		Members: []api.ClusterMember{},
-		Forming: o.Membership.Problem(), // why this node is not a working member, if it isn't
+		ID:              o.Membership.ClusterID,
+		Members:         []api.ClusterMember{},
+		NotMemberReason: o.Membership.NotWorkingReason(), // why this node is not a working member, if it isn't
 	}
 	if !o.Membership.IsServing() {
 		return out, nil
@@ -122,7 +122,7 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 	out.Healthy = leaderID != "" && len(out.Faults) == 0
 	var hashes []statecheck.Hash
 	for id := range hosts {
-		hashes = append(hashes, hosts[id].State)
+		hashes = append(hashes, hosts[id].StateHash)
 	}
 	alive := map[string]bool{}
 	for _, m := range nodeStatus.Members {
@@ -134,11 +134,11 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 		}
 		if host, ok := hosts[m.ID]; ok {
 			addHostReport(&member, &host)
-			member.ComparedAt = host.State.Index
-			member.Diverged = statecheck.IsOdd(host.State, hashes)
+			member.ComparedAtIndex = host.StateHash.Index
+			member.Diverged = statecheck.DiffersFromMajority(host.StateHash, hashes)
 			o.addLinks(&member, &host, raftReports, leaderID != "")
 		}
-		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
+		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].Metadata.Name, m.ID)
 		out.Members = append(out.Members, member)
 
 		// Update the facts about the whole cluster.
@@ -148,8 +148,8 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 		if m.Voter {
 			out.Voters++
 		}
-		alive[m.ID] = raftReports[m.ID].OK && member.Stuck == ""
-		if member.Obstacle() != "" {
+		alive[m.ID] = raftReports[m.ID].Responded && member.UnfitReason == ""
+		if member.UnhealthyReason() != "" {
 			out.Healthy = false
 		}
 	}
@@ -166,22 +166,24 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 // addLinks adds to a member's status how well it works with the other members. Each member measures that itself, so
 // every node reaches the same verdict.
 func (o *ClusterAdmin) addLinks(
-	out *api.ClusterMember, host *health.HostReport, reports map[string]health.Report, hasLeader bool,
+	out *api.ClusterMember, host *health.HostReport, reports map[string]health.StatusResult, hasLeader bool,
 ) {
 	out.RoundTrips = map[string]int64{}
 	var faultyLinks []string
 	for id, report := range reports {
 		name := cmp.Or(o.Roster.NameOf(id), id)
-		if !report.OK {
+		if !report.Responded {
 			continue // nobody can reach a member that is down
 		}
-		if slices.Contains(host.Unreached, id) {
-			out.Stuck = max(out.Stuck, "has no reliable link to "+name) // the same one each time, if there are several
+		if slices.Contains(host.UnreachedVoters, id) {
+			// If there are several reasons, pick the same one each time.
+			out.UnfitReason = max(out.UnfitReason, "has no reliable link to "+name)
 			faultyLinks = append(faultyLinks, name)
-		} else if millis, ok := host.Trips[id]; ok {
+		} else if millis, ok := host.RoundTripMillis[id]; ok {
 			out.RoundTrips[name] = millis
 			if host.IsTooFar(id) && len(o.Backlog()) == 0 { // busy nodes answer slowly on any network
-				out.Stuck = max(out.Stuck, "has a round trip to "+name+" that is too long for its raft_multiplier")
+				out.UnfitReason = max(out.UnfitReason,
+					"has a round trip to "+name+" that is too long for its raft_multiplier")
 				faultyLinks = append(faultyLinks, name)
 			}
 		}
@@ -189,12 +191,12 @@ func (o *ClusterAdmin) addLinks(
 
 	ownFault := ""
 	if len(reports) > 1 {
-		ownFault = host.Shortfall(hasLeader)
+		ownFault = host.UnfitReason(hasLeader)
 	}
 	if len(reports) > 2 { // machines don't check a smaller cluster
 		ownFault = cmp.Or(ownFault, o.describeBlockedMachine(o.Roster.Lookup(out.ID).Gateway))
 	}
-	out.Stuck = cmp.Or(out.Stuck, ownFault)
+	out.UnfitReason = cmp.Or(out.UnfitReason, ownFault)
 	if len(faultyLinks) == 1 && ownFault == "" {
 		out.FaultyLinkTo = faultyLinks[0]
 	}
@@ -207,7 +209,8 @@ func (o *ClusterAdmin) describeBlockedMachine(url string) (text string) {
 	records := view.UnreachedGateways()
 	for machine, urls := range records {
 		// Maintenance suspends a finding. If the list is full, though, it may be missing machines that are in service.
-		isSuspended := len(records) < fsm.MaxBlockedMachines && view.KeptFrom(machine, o.Wall().UnixMilli()) != ""
+		isSuspended := len(records) < fsm.MaxMachinesWithUnreachedGateways &&
+			view.MachineMaintenance(machine, o.Wall().UnixMilli()) != ""
 		if !isSuspended && slices.Contains(urls, url) {
 			text = max(text, "can't be reached by machine "+machine+" at "+url) // the same one each time
 		}
@@ -217,7 +220,7 @@ func (o *ClusterAdmin) describeBlockedMachine(url string) (text string) {
 
 // tryToCatchUp waits briefly for this node to apply all committed log entries.
 func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
-	isLeader := o.Membership.node.Status().Serving
+	isLeader := o.Membership.node.Status().Leading
 	if isLeader {
 		return // already up to date, so a barrier would only add a log entry
 	}
@@ -228,10 +231,10 @@ func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
 }
 
 // memberStatus builds a member's status from its replicated record and its health report. The leader argument is the
-// leader's health report, which is the reference for the member's lag and clock offset. In either report, OK is false
-// if the node did not respond.
+// leader's health report, which is the reference for the member's lag and clock offset. In either report, Responded is
+// false if the node did not respond.
 func memberStatus(
-	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
+	m cluster.Member, record fsm.NodeRecord, report, leader health.StatusResult, isLeader bool,
 ) api.ClusterMember {
 	out := api.ClusterMember{
 		Self:  m.Self,
@@ -242,17 +245,17 @@ func memberStatus(
 			Voter:        m.Voter,
 			Leader:       isLeader,
 			Version:      record.Version,
-			ConfigDigest: record.Files,
+			ConfigDigest: record.FilesDigest,
 		},
 	}
 	// A standalone node has its ID in place of an address.
 	if m.Addr == m.ID {
 		out.Address = ""
 	}
-	if report.Key { // the member has a different cluster key
+	if report.KeyMismatch { // the member has a different cluster key
 		out.Problem = "it has none of this node's keys: it was down while the cluster's key was rotated"
 	}
-	if !report.OK {
+	if !report.Responded {
 		return out
 	}
 
@@ -264,13 +267,13 @@ func memberStatus(
 	}
 
 	// Compare the follower with the leader. Ahead is how far a node's clock is ahead of this node's.
-	if report.Contact >= 0 { // -1 means that it never had contact with a leader
-		out.ContactMillis = &report.Contact
+	if report.ContactAgeMillis >= 0 { // -1 means that it never had contact with a leader
+		out.ContactMillis = &report.ContactAgeMillis
 	}
-	if leader.OK {
+	if leader.Responded {
 		lag := max(int64(leader.Applied)-int64(report.Applied), 0)
-		clockOffset := (report.Ahead - leader.Ahead).Milliseconds()
-		out.Lag, out.ClockMillis = &lag, &clockOffset
+		clockOffset := (report.ClockAhead - leader.ClockAhead).Milliseconds()
+		out.Lag, out.ClockOffsetMillis = &lag, &clockOffset
 	}
 	return out
 }
@@ -278,20 +281,20 @@ func memberStatus(
 // addGossipToStatus adds what is known about a member through gossip to its status.
 func addGossipToStatus(out *api.ClusterMember, p gossip.Peer) {
 	// p.About is what the member publishes about itself. If that has no address, use the address of its gossip port.
-	out.SeenAddress = cmp.Or(p.About.Node, p.Gossip)
-	out.Seen = p.State // "alive" or "gone"
+	out.GossipAddress = cmp.Or(p.Metadata.NodeAddr, p.GossipAddr)
+	out.GossipState = p.State // "alive" or "gone"
 	if out.State != "unreachable" {
 		return
 	}
 
 	// The member did not respond, so gossip has to stand in for its report.
-	if !p.Left.IsZero() {
-		out.GoneSince = api.TimeOf(p.Left)
+	if !p.LeftAt.IsZero() {
+		out.GoneSince = api.TimeOf(p.LeftAt)
 	}
-	out.Version = cmp.Or(p.About.Version, out.Version)
-	out.ConfigDigest = cmp.Or(p.About.Files, out.ConfigDigest)
-	if p.AheadKnown {
-		out.ClockMillis = new(p.Ahead.Round(time.Millisecond).Milliseconds())
+	out.Version = cmp.Or(p.Metadata.Version, out.Version)
+	out.ConfigDigest = cmp.Or(p.Metadata.FilesDigest, out.ConfigDigest)
+	if p.ClockAheadKnown {
+		out.ClockOffsetMillis = new(p.ClockAhead.Round(time.Millisecond).Milliseconds())
 	}
 }
 
@@ -325,24 +328,24 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 
 // addLeaderStats adds the leader's statistics to the cluster's status.
 func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
-	out.LedMillis = &stats.Millis // how long it has been the leader
-	if stats.Next != 0 {
-		next := api.Time(stats.Next * 1000) // seconds to milliseconds
+	out.LeaderTenureMillis = &stats.LeadingMillis // how long it has been the leader
+	if stats.NextTick != 0 {
+		next := api.Time(stats.NextTick * 1000) // seconds to milliseconds
 		out.Schedules.Next = &next
 		out.Schedules.NextJob = stats.NextJob
 	}
 	if stats.Claims > 0 { // the lag was measured for at least one run
-		out.Schedules.LagMillis = &stats.Lag
+		out.Schedules.LagMillis = &stats.P99LagMillis
 	}
 }
 
 // addHostReport adds a member's wrapper count and disk usage to its status.
 func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 	out.Wrappers = &host.Wrappers
-	out.MissingSegments = host.Missing
+	out.MissingSegments = host.MissingSegments
 	out.WriteMillis = host.WriteMillis
-	if host.DiskAll > 0 {
-		usedPercent := int(100 - 100*host.DiskFree/host.DiskAll)
+	if host.DiskTotal > 0 {
+		usedPercent := int(100 - 100*host.DiskFree/host.DiskTotal)
 		out.DiskUsed = &usedPercent
 	}
 }

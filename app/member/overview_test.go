@@ -22,7 +22,7 @@ func TestMaintenanceSuspendsBlockedMachine(t *testing.T) {
 	}{
 		"during maintenance":       {1, time.Minute, false},
 		"after maintenance":        {1, 2 * time.Hour, true},
-		"others may not be listed": {fsm.MaxBlockedMachines, time.Minute, true},
+		"others may not be listed": {fsm.MaxMachinesWithUnreachedGateways, time.Minute, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			store := apptest.NewStore(t, nil)
@@ -52,20 +52,22 @@ func TestFaultyLinkIsNamedOnlyIfItIsTheOnlyFault(t *testing.T) {
 		host health.HostReport
 		want string
 	}{
-		{"one link", health.HostReport{Unreached: []string{"c"}}, "c"},
-		{"two links", health.HostReport{Unreached: []string{"a", "c"}}, ""},
-		{"a link and the disk", health.HostReport{Unreached: []string{"c"}, WriteMillis: 5000}, ""},
+		{"one link", health.HostReport{UnreachedVoters: []string{"c"}}, "c"},
+		{"two links", health.HostReport{UnreachedVoters: []string{"a", "c"}}, ""},
+		{"a link and the disk", health.HostReport{UnreachedVoters: []string{"c"}, WriteMillis: 5000}, ""},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			admin := &ClusterAdmin{Roster: commit.NodeDirectory{State: apptest.NewStore(t, nil).Store}}
-			reports := map[string]health.Report{"a": {OK: true}, "b": {OK: true}, "c": {OK: true}}
+			reports := map[string]health.StatusResult{
+				"a": {Responded: true}, "b": {Responded: true}, "c": {Responded: true},
+			}
 			test.host.DiskFree = 1 << 40
 			var member api.ClusterMember
 
 			admin.addLinks(&member, &test.host, reports, true)
 
-			if member.FaultyLinkTo != test.want || member.Stuck == "" {
+			if member.FaultyLinkTo != test.want || member.UnfitReason == "" {
 				t.Errorf("member = %+v, want it stuck, with the faulty link %q", member, test.want)
 			}
 		})

@@ -19,11 +19,11 @@ import (
 
 // RecoveryPreview describes what [Recover] would do to a stopped node.
 type RecoveryPreview struct {
-	NodeID, ClusterID string
-	cluster.Lost           // the node's last known members, and the end of its log
-	Pending           bool // the node was already recovered, but has not started its new epoch yet
-	WasClustered      bool // the node may have had peers, even if what is left of its log names none
-	LeftBehind        bool // another node was recovered without this one
+	NodeID, ClusterID   string
+	cluster.DataDirInfo      // the node's last known members, and the end of its log
+	Pending             bool // the node was already recovered, but has not started its new epoch yet
+	WasClustered        bool // the node may have had peers, even if what is left of its log names none
+	LeftBehind          bool // another node was recovered without this one
 }
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
@@ -35,7 +35,7 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	}
 	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	preview := RecoveryPreview{
-		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, WasClustered: id.Several,
+		NodeID: id.NodeID, ClusterID: id.ClusterID, DataDirInfo: raftState, WasClustered: id.Several,
 		Pending: id.Recovered && !id.LeftBehind, LeftBehind: id.LeftBehind,
 	}
 	return preview, explainRecoveryError(n, err)
@@ -44,7 +44,7 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 // FindMemberWithLeader returns the name of another member that has a leader or can elect one, or else "". An
 // error means that no member could be asked.
 func (r *RecoveryPreview) FindMemberWithLeader(ctx context.Context, n config.Node) (name string, err error) {
-	if r.Alone || len(r.Members) == 0 {
+	if r.IsOnlyMember || len(r.Members) == 0 {
 		return "", nil
 	}
 	keyring, err := keys.Load(KeyPath(&n))
@@ -88,7 +88,7 @@ func RecoverBefore(n config.Node, index uint64) error {
 	// Set Recovered before removing the other members, because the only member must not continue in the old epoch. A
 	// crash in between is harmless: a node that still has other members ignores the flag.
 	id.Recovered = true
-	if index != 0 || raftState.Damage != nil {
+	if index != 0 || raftState.DamageErr != nil {
 		id.Epoch = 0 // an earlier recovery's new epoch may be among the erased entries
 	}
 	if err := id.save(n.DataDir); err != nil {
@@ -148,7 +148,7 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	case id.state() == Removed && !id.LeftBehind:
 		return id, "", model.Errorf(model.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
 			WithHint("recover a node that was not removed from the cluster")
-	case id.state() == Waiting:
+	case id.state() == Joining:
 		return id, "", model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster: there is nothing to recover")
 	}

@@ -20,8 +20,8 @@ const (
 	unhealthyWatchInterval = 2 * time.Second
 )
 
-// WatchReserve keeps the results of the methods below up to date, until ctx ends.
-func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
+// WatchHealth keeps the results of the methods below up to date, until ctx ends.
+func (o *ClusterAdmin) WatchHealth(ctx context.Context) error {
 	var quietUntil time.Time
 	for sleep.For(ctx, unhealthyWatchInterval) {
 		hasBacklog := len(o.Backlog()) > 0 || (o.OwnBacklog != nil && len(o.OwnBacklog()) > 0)
@@ -33,10 +33,10 @@ func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 		o.checked.Store(o.lastCheck().next(result, time.Now()))
 		for i := range status.Members {
 			m := &status.Members[i]
-			if m.State == "unreachable" && m.Seen != "gone" {
-				m.Stuck = "does not answer this node"
+			if m.State == "unreachable" && m.GossipState != "gone" {
+				m.UnfitReason = "does not answer this node"
 			}
-			o.stuck.Store(m.ID, m.Stuck)
+			o.stuck.Store(m.ID, m.UnfitReason)
 		}
 
 		quietUntil = time.Time{}
@@ -47,8 +47,8 @@ func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 	return nil
 }
 
-// Stuck returns why the member with the given ID could not replace a lost one when it was last asked, or "".
-func (o *ClusterAdmin) Stuck(id string) string {
+// UnfitReason returns why the member with the given ID could not replace a lost one when it was last asked, or "".
+func (o *ClusterAdmin) UnfitReason(id string) string {
 	value, _ := o.stuck.Load(id)
 	reason, _ := value.(string)
 	return reason
@@ -107,7 +107,7 @@ func (o *ClusterAdmin) lastCheck() checkResult {
 // FailedChecks returns the health checks that failed when they were last made. The caller must not modify them.
 func (o *ClusterAdmin) FailedChecks() []api.Check { return o.lastCheck().failed }
 
-// ProblemSince returns since when this node has seen the cause of an alert, or the zero time if it doesn't see it.
-func (o *ClusterAdmin) ProblemSince(alert model.Alert) time.Time {
+// CauseSince returns since when this node has seen the cause of an alert, or the zero time if it doesn't see it.
+func (o *ClusterAdmin) CauseSince(alert model.Alert) time.Time {
 	return o.lastCheck().seen[alertKey{alert.Kind, alert.Name}].first
 }

@@ -25,7 +25,7 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 		}
 
 		if time.Since(lastScan) > duplicateClusterScanInterval {
-			m.scanForDuplicateClusters(ctx, m.node.LinkStats().Unreached)
+			m.scanForDuplicateClusters(ctx, m.node.LinkStats().UnreachedVoters)
 			lastScan = time.Now()
 		}
 
@@ -75,7 +75,7 @@ func (m *Membership) mayHaveBeenRemoved() bool {
 }
 
 // askWhetherRemoved asks the other nodes whether this node was removed from the cluster, and why. If they reject this
-// node for some other reason, that reason is saved for [Membership.Problem].
+// node for some other reason, that reason is saved for [Membership.NotWorkingReason].
 func (m *Membership) askWhetherRemoved(ctx context.Context) cluster.JoinResponse {
 	wasUnconfirmed := isAddressUnconfirmed(m.node.Status())
 
@@ -98,4 +98,4 @@ func (m *Membership) askWhetherRemoved(ctx context.Context) cluster.JoinResponse
 
 // isAddressUnconfirmed reports whether the other members have yet to confirm this node's address. Until they do,
 // the node blocks its Raft traffic, and status.Silent says why.
-func isAddressUnconfirmed(status cluster.Status) bool { return status.Silent != "" }
+func isAddressUnconfirmed(status cluster.Status) bool { return status.RaftBlockedReason != "" }

@@ -94,10 +94,10 @@ func (c Compactor) mustWaitForDeletion() bool {
 // after the next snapshot.
 func (c Compactor) bytesAwaitingDeletion() (bytes int64) {
 	if store := c.state.Output(); store != nil {
-		bytes += store.Usage().Retired
+		bytes += store.Usage().ObsoleteBytes
 	}
 	if feed := c.state.Feed(); feed != nil {
-		bytes += feed.Usage().Retired
+		bytes += feed.Usage().ObsoleteBytes
 	}
 	return bytes
 }

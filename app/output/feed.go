@@ -47,7 +47,7 @@ func (f Feed) Records(firstSeq uint64, yield func(sinks.Record) bool) error {
 	var decodeErr error
 	var record sinks.Record // reused for all events, because decoding makes it escape to the heap
 	err := store.Read(firstSeq, func(seq uint64, data []byte) bool {
-		record = sinks.Record{Stored: data}
+		record = sinks.Record{Encoded: data}
 		if decodeErr = cbor.Unmarshal(data, &record.Event); decodeErr != nil {
 			decodeErr = fmt.Errorf("decode event %d: %w", seq, decodeErr)
 			return false
@@ -57,5 +57,5 @@ func (f Feed) Records(firstSeq uint64, yield func(sinks.Record) bool) error {
 	return errors.Join(err, decodeErr)
 }
 
-// Moved returns a channel that is closed when there may be new events.
-func (f Feed) Moved() <-chan struct{} { return f.changes.Next() }
+// Changed returns a channel that is closed when there may be new events.
+func (f Feed) Changed() <-chan struct{} { return f.changes.Next() }

@@ -40,10 +40,10 @@ func (n *testNode) report(ref model.TargetRef, updates ...model.Update) {
 // the job "slow".
 func (n *testNode) startJobLogs(ctx context.Context, dir string) func() string {
 	logs := sinks.NewLogFiles(sinks.Options{
-		Feed:    NewFeed(n.Store.Store, n.changes),
-		Outputs: NewStore(n.Store.Store, nil, n.changes),
-		Cursor:  filepath.Join(dir, "cursor"),
-		Dir:     func() string { return filepath.Join(dir, "logs") },
+		Feed:       NewFeed(n.Store.Store, n.changes),
+		Outputs:    NewStore(n.Store.Store, nil, n.changes),
+		CursorPath: filepath.Join(dir, "cursor"),
+		Dir:        func() string { return filepath.Join(dir, "logs") },
 	})
 	go func() { _ = logs.Run(ctx) }()
 	go func() { _ = n.changes.Deliver(ctx, func(fsm.Change) {}) }()
@@ -71,13 +71,13 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 		ref := n.StartGrantedRun("slow")
 		readFast := n.startJobLogs(ctx, filepath.Join(dir, "fast"))
 		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
-			model.Update{Kind: model.UpdateSkip, Seq: 2, Skipped: 7})
+			model.Update{Kind: model.UpdateSkip, Seq: 2, SkippedBytes: 7})
 		readFast()
 		n.MustApply(&fsm.EndTargets{
 			Run: 1, Ends: []model.TargetEnd{{From: model.Started, State: model.Lost, Text: "silent"}},
 		})
 		early := readFast()
-		n.report(ref, model.Update{Kind: model.UpdateSkip, Seq: 3, Skipped: 9},
+		n.report(ref, model.Update{Kind: model.UpdateSkip, Seq: 3, SkippedBytes: 9},
 			model.Update{Kind: model.UpdateOutput, Seq: 4, Data: []byte("end\n")},
 			model.Update{Kind: model.UpdateResult, Seq: 5, Code: 3})
 		want := readFast()
@@ -98,7 +98,7 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 func (n *testNode) backupParts() (parts []fsm.RestorePart) {
 	n.t.Helper()
 	var b bytes.Buffer
-	if _, err := n.Store.WriteBackup(&b, backup.Metadata{Output: true}); err != nil {
+	if _, err := n.Store.WriteBackup(&b, backup.Metadata{WithOutput: true}); err != nil {
 		n.t.Fatal(err)
 	}
 	_, _, err := backup.Read(&b, func(k backup.PartKind, body []byte) error {

@@ -57,7 +57,7 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 			lost = lost[:maxLostSegmentsPerCommand] // the next call handles the rest
 		}
 
-		cmd := &fsm.LoseSegments{Round: s.state.View().NextLossRound(), Feed: isFeed, Segments: lost}
+		cmd := &fsm.LoseSegments{Round: s.state.View().NextLossRound(), InFeed: isFeed, Segments: lost}
 		if _, err := leader.Propose(ctx, cluster.Normal, cmd); err != nil {
 			return err
 		}
@@ -171,8 +171,8 @@ func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
 	return out
 }
 
-// missingSegmentsRequest asks a node which storage files (segments) it is missing. If Feed is true, the request is
-// about the files that store events. If Feed is false, it is about the files that store job output.
+// missingSegmentsRequest asks a node which storage files (segments) it is missing. If InFeed is true, the request is
+// about the files that store events. If InFeed is false, it is about the files that store job output.
 type missingSegmentsRequest struct {
 	Feed bool `cbor:"1,keyasint,omitempty"`
 }
@@ -202,5 +202,5 @@ func (s SegmentReplicator) listMissingSegments(req missingSegmentsRequest) (miss
 }
 
 func toLostSegment(segment outlog.SegmentInfo) fsm.LostSegment {
-	return fsm.LostSegment{No: segment.No, Last: segment.Last, Gen: segment.Gen}
+	return fsm.LostSegment{FirstNo: segment.FirstNo, LastNo: segment.LastNo, Gen: segment.Gen}
 }

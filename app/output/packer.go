@@ -57,7 +57,7 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	view := state.View()
 	p := &Packer{state: state, log: log, nextRun: view.NextRunNumber(), oldRunsBelow: view.NextRunNumber()}
 	// Queue unfinished runs as new, so that they don't wait for the scan of older runs after they end.
-	view.Unfinished(func(r *model.Run) bool {
+	view.UnfinishedRuns(func(r *model.Run) bool {
 		p.newQueue = append(p.newQueue, r.Num)
 		return true
 	})

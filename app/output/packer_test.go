@@ -39,8 +39,8 @@ func outputOf(target int) string { return fmt.Sprintf("%3000d\n", target) }
 func (n *testNode) startRunWithOutput(machines int) (refs []model.TargetRef) {
 	n.t.Helper()
 	run := n.View().NextRunNumber()
-	n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
-	targets := &fsm.SetTargets{Run: run, Attempt: "1", Last: true}
+	n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "slow", IdempotencyKey: fmt.Sprint(run)}})
+	targets := &fsm.SetTargets{Run: run, ListID: "1", Last: true}
 	for i := range machines {
 		targets.Machines = append(targets.Machines, fmt.Sprint("m", i))
 	}
@@ -49,11 +49,11 @@ func (n *testNode) startRunWithOutput(machines int) (refs []model.TargetRef) {
 	for i, machine := range targets.Machines {
 		ref := model.TargetRef{Run: run, Target: uint32(i)}
 		n.MustApply(&fsm.StartTarget{
-			Ask: model.GrantRequest{
-				Ref:   ref,
-				Nonce: model.Nonce{1},
-				Ask:   1,
-				Sight: model.WrapperInfo{Launch: launch.ID, Machine: machine},
+			Request: model.GrantRequest{
+				Ref:        ref,
+				Nonce:      model.Nonce{1},
+				RequestNum: 1,
+				Wrapper:    model.WrapperInfo{Launch: launch.ID, Machine: machine},
 			},
 		})
 		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte(outputOf(i))})
@@ -141,7 +141,7 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		refs := n.startRunWithOutput(2)
 		n.finishTargets(refs[:1])
 		n.markLost(refs[1])
-		n.MustApply(&fsm.Retain{Output: 1, Disk: fsm.DiskLimit{Node: "a"}}) // a full disk spares no failed run
+		n.MustApply(&fsm.Retain{MaxOutputBytes: 1, Disk: fsm.DiskLimit{Node: "a"}}) // a full disk spares no failed run
 		n.reportLate(refs[1])
 		gap := model.OutputGap{Bytes: uint64(len(outputOf(0))), Dropped: true}
 		n.assertOutput(refs[0], "", gap)

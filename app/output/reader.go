@@ -94,7 +94,7 @@ func (r *Reader) Size() int64 {
 	// No node responded. Size can't return an error, so it returns the expected size. The caller then tries to read,
 	// and gets the error.
 	if target, ok := r.store.state.View().Target(r.ref); ok {
-		r.remote.Total = max(r.remote.Total, int64(target.Stored))
+		r.remote.Total = max(r.remote.Total, int64(target.StoredBytes))
 	}
 	return r.remote.Total
 }
@@ -149,7 +149,7 @@ func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk
 		return chunk, err
 	}
 	target, known := view.Target(r.ref)
-	if !known || chunk.Total >= int64(target.Stored) { // Stored is the size according to the replicated state
+	if !known || chunk.Total >= int64(target.StoredBytes) { // Stored is the size according to the replicated state
 		return chunk, nil
 	}
 

@@ -25,11 +25,12 @@ type Scanner struct {
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// Scan searches the stored output, and passes the matches to the request's callbacks. The output is kept in files
-// called segments, which are read newest first. Scan returns the number of segments that were too damaged to read.
+// ScanOutput searches the stored output, and passes the matches to the request's callbacks. The output is kept in files
+// called segments, which are read newest first. ScanOutput returns the number of segments that were too damaged to
+// read.
 //
-// If this node has not fetched all segments yet, Scan fails with CodeUnavailable. Clients then try the next node.
-func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable int, err error) {
+// If this node has not fetched all segments yet, ScanOutput fails with CodeUnavailable. Clients then try the next node.
+func (s *Scanner) ScanOutput(ctx context.Context, scan *grep.ScanRequest) (unreadable int, err error) {
 	// OnProgress takes the newest run that is not fully searched yet, or allSearched at the end. It returns false to
 	// stop the search.
 	const allSearched = 0
@@ -54,11 +55,11 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 
 	search := &segmentSearch{scan: scan, index: index, state: s.state, startEpoch: view.Epoch()}
 	stats, err := store.Search(ctx, &outlog.SearchQuery{
-		Lines:   scan.Matcher,
-		Segment: search.selectSegment,
-		Run:     search.wantsStorageKey,
-		Found:   search.reportMatch,
-		Next:    search.finishSegment,
+		Lines:          scan.Matcher,
+		WantsSegment:   search.selectSegment,
+		WantsRun:       search.wantsStorageKey,
+		OnMatch:        search.reportMatch,
+		ShouldContinue: search.finishSegment,
 	})
 	if search.stateWasReplaced() {
 		err = outlog.ErrStale
@@ -66,10 +67,10 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 	if err == nil && !search.stopped {
 		scan.OnProgress(allSearched)
 	}
-	return stats.Unread, toSearchError(err)
+	return stats.UnreadableSegments, toSearchError(err)
 }
 
-// segmentSearch holds the state of one call to Scan. The output store calls its methods during the search.
+// segmentSearch holds the state of one call to ScanOutput. The output store calls its methods during the search.
 //
 // The methods convert between run numbers and storage keys. The two can differ if the output was restored from a
 // backup.
@@ -106,10 +107,10 @@ func (s *segmentSearch) wantsStorageKey(key uint64) bool {
 func (s *segmentSearch) reportMatch(line outlog.MatchedLine) {
 	storageKey := line.Key.Run
 	s.scan.OnMatch(grep.MatchedLine{
-		Ref:      model.TargetRef{Run: s.index.restored.runForKey(storageKey), Target: line.Key.Target},
-		AtMillis: int64(line.AtMillis),
-		Order:    [2]uint64{line.Segment, uint64(line.Position)}, // sorts the lines of one output
-		Text:     line.Text,
+		Ref:           model.TargetRef{Run: s.index.restored.runForKey(storageKey), Target: line.Key.Target},
+		ElapsedMillis: int64(line.AtMillis),
+		SortKey:       [2]uint64{line.Segment, uint64(line.Position)}, // sorts the lines of one output
+		Text:          line.Text,
 	})
 }
 

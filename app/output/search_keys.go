@@ -12,7 +12,7 @@ import (
 
 // A search selects runs by number, but the output store knows only storage keys. Usually they are the same, because a
 // run's output is stored with the run's number as its key. The exception is output that was restored from a backup,
-// whose keys start at fsm.RestoredKey. This file translates keys to run numbers.
+// whose keys start at fsm.MinRestoredOutputKey. This file translates keys to run numbers.
 //
 // Output is stored in files called segments. A segment is "mixed" if it holds both ordinary and restored output.
 
@@ -36,10 +36,10 @@ func (s *Scanner) indexRunsByStorageKey(
 
 	// This search serves only to list the keys in the mixed segments. visitKey keeps it from matching lines.
 	_, err := store.Search(ctx, &outlog.SearchQuery{
-		Lines:   scan.Matcher,
-		Segment: mixed.selectSegment,
-		Run:     mixed.visitKey,
-		Next:    mixed.finishSegment,
+		Lines:          scan.Matcher,
+		WantsSegment:   mixed.selectSegment,
+		WantsRun:       mixed.visitKey,
+		ShouldContinue: mixed.finishSegment,
 	})
 
 	index := runsByStorageKey{highestOrdinaryRun: mixed.highestOrdinaryRun}
@@ -66,7 +66,7 @@ type mixedSegmentScan struct {
 
 // selectSegment reports whether to read the segment with the given range of keys.
 func (m *mixedSegmentScan) selectSegment(low, high uint64) bool {
-	if high < fsm.RestoredKey {
+	if high < fsm.MinRestoredOutputKey {
 		return false
 	}
 	m.sawRestoredOutput = true
@@ -80,7 +80,7 @@ func (m *mixedSegmentScan) selectSegment(low, high uint64) bool {
 // visitKey tracks the highest key in the current segment, ignoring output that was restored from a backup. It always
 // returns false, because this scan needs only the keys.
 func (m *mixedSegmentScan) visitKey(key uint64) (searchLines bool) {
-	if key < fsm.RestoredKey {
+	if key < fsm.MinRestoredOutputKey {
 		m.highestInCurrent = max(m.highestInCurrent, key)
 	}
 	return false
@@ -156,7 +156,7 @@ func (rs restoredRuns) firstIndexAtOrAboveKey(minKey uint64) int {
 
 // runForKey returns the number of the run whose output has the given storage key, or 0 if there is none.
 func (rs restoredRuns) runForKey(key uint64) uint64 {
-	if key < fsm.RestoredKey {
+	if key < fsm.MinRestoredOutputKey {
 		return key
 	}
 	if i := rs.firstIndexAtOrAboveKey(key); i < len(rs) && rs[i].key == key {

@@ -30,8 +30,8 @@ type searchNode struct {
 	runs    uint64
 }
 
-func (s *searchNode) Scan(ctx context.Context, scan *grep.ScanRequest) (int, error) {
-	return s.Scanner.Scan(ctx, scan)
+func (s *searchNode) ScanOutput(ctx context.Context, scan *grep.ScanRequest) (int, error) {
+	return s.Scanner.ScanOutput(ctx, scan)
 }
 
 func newSearchNode(t *testing.T) *searchNode {
@@ -57,18 +57,18 @@ func (s *searchNode) summarizer() *summary.Summarizer {
 // startRun starts a run on the machines m0 and m1.
 func (s *searchNode) startRun(job string) (refs []model.TargetRef) {
 	s.runs++
-	s.node.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
+	s.node.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, IdempotencyKey: fmt.Sprint(s.runs)}})
 	var run uint64
 	s.node.View().Runs(0, func(r *model.Run) bool { run = r.Num; return false })
-	s.node.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
+	s.node.MustApply(&fsm.SetTargets{Run: run, ListID: "1", Last: true, Machines: []string{"m0", "m1"}})
 	launch := s.node.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	s.node.View().TargetsOf(run, 0, func(t model.Target) bool {
 		s.node.MustApply(&fsm.StartTarget{
-			Ask: model.GrantRequest{
-				Ref:   t.Ref,
-				Nonce: model.Nonce{1},
-				Ask:   1,
-				Sight: model.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"},
+			Request: model.GrantRequest{
+				Ref:        t.Ref,
+				Nonce:      model.Nonce{1},
+				RequestNum: 1,
+				Wrapper:    model.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"},
 			},
 		})
 		refs = append(refs, t.Ref)
@@ -148,11 +148,11 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 	} {
 		q.Text = "TimeOut"
 		q.IgnoreCase = true
-		q.Lines = 100
+		q.LinesPerRun = 100
 		want := s.expectedLines(q.Job, strings.Join(q.Machines, ""))
 		var got []string
 		pages, grouped := 0, 0
-		for page := q; pages == 0 || page.Before != 0; pages++ {
+		for page := q; pages == 0 || page.BeforeRun != 0; pages++ {
 			found, err := s.summarizer().Search(t.Context(), page)
 			if err != nil || found.Complete != (found.Before == 0) || (q.Limit > 0 && len(found.Items) > q.Limit) {
 				t.Fatalf("seed %d, %+v: got %+v, %v, want a consistent page within the limit", seed, page, found, err)
@@ -162,7 +162,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 					got = append(got, l.Run+" "+l.Machine+" "+l.Line)
 				}
 			}
-			page.Before = found.Before
+			page.BeforeRun = found.Before
 		}
 		if !slices.Equal(got, want) || len(want) == 0 || (q.Budget > 0 && pages < 2) {
 			t.Errorf("seed %d, %+v in %d pages:\n got %q\nwant %q", seed, q, pages, got, want)
@@ -175,8 +175,8 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 			for _, m := range messages.Items {
 				grouped += m.Lines
 			}
-			page.Before = messages.Before
-			if page.Before == 0 {
+			page.BeforeRun = messages.Before
+			if page.BeforeRun == 0 {
 				break
 			}
 		}

@@ -169,7 +169,7 @@ func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlo
 		return true
 	}
 	log := s.log.With("component", "outlog", "feed", isFeed)
-	if err := store.VerifySuspects(); err != nil {
+	if err := store.VerifyAfterReadErrors(); err != nil {
 		log.Debug("verified segments after a failed read", "err", err)
 	}
 	if damaged := store.Damaged(); len(damaged) > 0 {
@@ -188,7 +188,7 @@ func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlo
 	var firstErr error
 	for _, want := range missing {
 		if err := s.fetchSegment(ctx, store, isFeed, want); err != nil && firstErr == nil {
-			firstErr = fmt.Errorf("segment %d: %w", want.No, err)
+			firstErr = fmt.Errorf("segment %d: %w", want.FirstNo, err)
 		}
 		if ctx.Err() != nil {
 			return false
@@ -212,7 +212,7 @@ func (s SegmentReplicator) fetchSegment(
 	var errs []error
 	for _, id := range s.peers.OtherNodeIDs() {
 		stream := &remoteSegmentReader{
-			ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: isFeed, No: want.No},
+			ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: isFeed, No: want.FirstNo},
 		}
 
 		// The first chunk reveals the segment's size.
@@ -221,7 +221,7 @@ func (s SegmentReplicator) fetchSegment(
 			if !isFeed && !s.hasRoomFor(stream.info) {
 				return errors.New("the disk has no room for it: see spctl cluster health")
 			}
-			err = store.Supply(stream.info, stream)
+			err = store.ImportSegment(stream.info, stream)
 		}
 
 		// ErrStale means that the segment is no longer needed.
@@ -267,8 +267,8 @@ func (r *remoteSegmentReader) fetchChunk() error {
 	if r.req.Off == 0 {
 		r.info = chunk.Info
 	}
-	// Compaction raises a segment's generation (Gen), and may merge later segments into it, up to number Last.
-	wasRewritten := chunk.Info.Gen != r.info.Gen || chunk.Info.Last != r.info.Last
+	// Compaction raises a segment's generation (Gen), and may merge later segments into it, up to number LastNo.
+	wasRewritten := chunk.Info.Gen != r.info.Gen || chunk.Info.LastNo != r.info.LastNo
 	if wasRewritten {
 		return fmt.Errorf("read segment %d of %s: %w", r.req.No, r.peerID, outlog.ErrMismatch)
 	}

@@ -24,7 +24,7 @@ type unreadableStore struct {
 	failuresLeft int
 }
 
-func (*unreadableStore) VerifySuspects() error         { return nil }
+func (*unreadableStore) VerifyAfterReadErrors() error  { return nil }
 func (*unreadableStore) Damaged() []string             { return nil }
 func (*unreadableStore) Missing() []outlog.SegmentInfo { return nil }
 
@@ -46,9 +46,10 @@ func TestFetchMissingRetriesReindex(t *testing.T) {
 }
 
 func TestIntersect(t *testing.T) {
-	x := []fsm.LostSegment{{No: 1, Last: 1}, {No: 2, Last: 4, Gen: 1}, {No: 5, Last: 5}}
-	y := []fsm.LostSegment{{No: 5, Last: 5}, {No: 2, Last: 4}, {No: 1, Last: 1}}
-	if got := intersectSegments(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
+	x := []fsm.LostSegment{{FirstNo: 1, LastNo: 1}, {FirstNo: 2, LastNo: 4, Gen: 1}, {FirstNo: 5, LastNo: 5}}
+	y := []fsm.LostSegment{{FirstNo: 5, LastNo: 5}, {FirstNo: 2, LastNo: 4}, {FirstNo: 1, LastNo: 1}}
+	if got := intersectSegments(x, y); !slices.Equal(got,
+		[]fsm.LostSegment{{FirstNo: 1, LastNo: 1}, {FirstNo: 5, LastNo: 5}}) {
 		t.Errorf("intersection = %+v, want segments 1 and 5", got)
 	}
 }

@@ -28,8 +28,8 @@ func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeN
 	return Store{state: state, peers: peers, changes: changes}
 }
 
-// Output implements sinks.OutputStore. It reads a target's output from this node's output log.
-func (s Store) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
+// ReadOutput implements sinks.OutputStore. It reads a target's output from this node's output log.
+func (s Store) ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error) {
 	n, err := s.readLocalOutput(ref, p, off)
 	return n, s.toSinkError(ref, err)
 }
@@ -86,8 +86,8 @@ func (s Store) findOutputGaps(ref model.TargetRef) ([]model.OutputGap, error) {
 	if outputLog == nil || !known {
 		return nil, nil
 	}
-	omittedBytes := target.LeftOut // cut off at output_limit, or deleted later
-	totalBytes := target.Stored + omittedBytes
+	omittedBytes := target.LeftOutBytes // cut off at output_limit, or deleted later
+	totalBytes := target.StoredBytes + omittedBytes
 
 	// Collect the gaps that are recorded in the output itself.
 	var gaps []model.OutputGap
@@ -156,7 +156,7 @@ func (o localOutputReader) Size() int64 {
 	_, err := outputLog.ReadAt(key, nil, 0)
 	if errors.Is(err, outlog.ErrCorrupt) {
 		target, _ := o.store.state.View().Target(o.ref)
-		return int64(target.Stored)
+		return int64(target.StoredBytes)
 	}
 	return 0
 }
@@ -176,9 +176,9 @@ func (o localOutputReader) Final() bool {
 		return true
 	}
 	// A target that was assumed lost has a final state, but its output continues if it reconnects.
-	reconnected := target.Back
+	reconnected := target.Reconnected
 	return target.State.Final() && !reconnected
 }
 
-// More returns a channel that is closed when there may be new output.
-func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }
+// Changed returns a channel that is closed when there may be new output.
+func (o localOutputReader) Changed() <-chan struct{} { return o.store.changes.Next() }

@@ -28,11 +28,11 @@ const (
 	minRenewalAge = 2 * time.Minute
 )
 
-// Hand implements scheduler.StandbyWrappers. It sends a run to the wrappers that are already waiting on the run's
+// Deliver implements scheduler.StandbyWrappers. It sends a run to the wrappers that are already waiting on the run's
 // machines. It returns the targets that definitely did not receive the run.
 //
 // The "place" argument selects which wrappers to use. It is usually the path of the wrapper binary.
-func (r *LeaderRegistry) Hand(
+func (r *LeaderRegistry) Deliver(
 	ctx context.Context, place string, launch *model.Launch, run model.LaunchedRun,
 ) (missed []uint32) {
 	dispatches, missed := r.splitLaunchByNode(place, launch, run)
@@ -72,7 +72,7 @@ func (r *LeaderRegistry) splitLaunchByNode(
 				dispatches[entry.node] = dispatch
 			}
 			// IDs and Targets are parallel lists: each wrapper runs the target at the same index.
-			dispatch.IDs = append(dispatch.IDs, entry.id)
+			dispatch.WrapperIDs = append(dispatch.WrapperIDs, entry.id)
 			dispatch.Targets = append(dispatch.Targets, target)
 		}
 	}
@@ -88,7 +88,8 @@ func (r *LeaderRegistry) Renew(ctx context.Context, place string, machines []str
 	wg.Wait()
 }
 
-// takeDueRenewals returns the IDs of the machines' wrappers that need a renewal, by node, and marks them as used.
+// takeDueRenewals returns the WrapperIDs of the machines' wrappers that need a renewal, by node, and marks them as
+// used.
 func (r *LeaderRegistry) takeDueRenewals(place string, machines []string) map[string][]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,8 +114,8 @@ func newestStandbyPerHost(entries []*registeredStandbyWrapper) []*registeredStan
 		return entries
 	}
 
-	// Normally there is only one host. If several hosts share a machine name, they have different boot IDs. All of them
-	// must get the launch, so that the conflict is detected.
+	// Normally there is only one host. If several hosts share a machine name, they have different boot WrapperIDs. All
+	// of them must get the launch, so that the conflict is detected.
 	var newest []*registeredStandbyWrapper
 	for _, entry := range entries {
 		onSameHost := func(other *registeredStandbyWrapper) bool { return other.bootID == entry.bootID }
@@ -148,7 +149,7 @@ func (r *LeaderRegistry) AwaitFirstReports(ctx context.Context) {
 func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
 	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
 	defer cancel()
-	missed, err := r.HandAt(callCtx, node, *dispatch)
+	missed, err := r.DeliverToNode(callCtx, node, *dispatch)
 	if err == nil {
 		return missed
 	}

@@ -15,26 +15,26 @@ import (
 // and asks for the full list again.
 
 // LeaderRegistry is the leader's list of standby wrappers, which wait on machines for a command to run. It records
-// which node each wrapper is connected to. All exported fields except Started and HandshakesQueued are required.
+// which node each wrapper is connected to. All exported fields except OnNewWrapper and OnHandshakesQueued are required.
 type LeaderRegistry struct {
-	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
-	Ask func(ctx context.Context, onUpdate func(StandbyListUpdate))
-	// HandAt delivers a launch to the standby wrappers on a node, and returns the targets that did not receive it. See
-	// LocalRegistry.Deliver.
-	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
-	// Came is called when standby wrappers have connected. It receives the names of their machines.
-	Came func(machines []string)
-	// Started is called for a machine whose wrapper is new, and has not just reconnected, before that wrapper can get a
-	// launch. It must not call the registry.
-	Started func(machine string)
-	// HandshakesQueued is called when connections have had to wait on a node.
-	HandshakesQueued func()
-	// Stay reports whether standby wrappers should keep running even if they receive no launches.
-	Stay func() bool
-	Log  *slog.Logger
+	// RequestLists requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
+	RequestLists func(ctx context.Context, onUpdate func(StandbyListUpdate))
+	// DeliverToNode delivers a launch to the standby wrappers on a node, and returns the targets that did not receive
+	// it. See LocalRegistry.Deliver.
+	DeliverToNode func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
+	// OnConnected is called when standby wrappers have connected. It receives the names of their machines.
+	OnConnected func(machines []string)
+	// OnNewWrapper is called for a machine whose wrapper is new, and has not just reconnected, before that wrapper can
+	// get a launch. It must not call the registry.
+	OnNewWrapper func(machine string)
+	// OnHandshakesQueued is called when connections have had to wait on a node.
+	OnHandshakesQueued func()
+	// KeepIdle reports whether standby wrappers should keep running even if they receive no launches.
+	KeepIdle func() bool
+	Log      *slog.Logger
 
 	mu           sync.Mutex    // guards the fields below
-	ready        chan struct{} // closed when Ask has returned; each call of Lead makes a new one
+	ready        chan struct{} // closed when RequestLists has returned; each call of Lead makes a new one
 	leadingSince time.Time
 	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
 	// wrappers lists the standby wrappers of each machine and place, the newest first.
@@ -54,7 +54,7 @@ type wrapperProcess struct {
 }
 
 // standbyGroupKey identifies a group of interchangeable wrappers that are waiting for work on one machine. Its "place"
-// field is usually the path of the wrapper binary (see scheduler.Prestarter).
+// field is usually the path of the wrapper binary (see scheduler.StandbyLauncher).
 type standbyGroupKey struct{ machine, place string }
 
 // registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
@@ -89,7 +89,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	// Ask every node for its full list.
 	go func() {
 		defer close(ready)
-		r.Ask(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
+		r.RequestLists(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
 	}()
 	defer func() { <-ready }() // don't let the goroutine outlive Lead
 
@@ -105,11 +105,11 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Waits reports whether a pre-started wrapper is waiting for work on the given machine. The place argument selects the
-// kind of wrapper, and is usually the path of the wrapper binary.
+// HasStandby reports whether a pre-started wrapper is waiting for work on the given machine. The place argument selects
+// the kind of wrapper, and is usually the path of the wrapper binary.
 //
-// Waits implements scheduler.StandbyWrappers.
-func (r *LeaderRegistry) Waits(machine, place string) bool {
+// HasStandby implements scheduler.StandbyWrappers.
+func (r *LeaderRegistry) HasStandby(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.wrappers[standbyGroupKey{machine, place}]) > 0
@@ -117,11 +117,11 @@ func (r *LeaderRegistry) Waits(machine, place string) bool {
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
 func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdate) (UpdateResponse, error) {
-	if update.HandshakesQueued && r.HandshakesQueued != nil {
-		r.HandshakesQueued()
+	if update.HandshakesQueued && r.OnHandshakesQueued != nil {
+		r.OnHandshakesQueued()
 	}
 	needsFullList := !r.applyUpdateAndNotify(&update)
-	return UpdateResponse{Again: needsFullList, Stay: r.Stay()}, nil
+	return UpdateResponse{NeedsFullUpdate: needsFullList, KeepIdle: r.KeepIdle()}, nil
 }
 
 // applyUpdateAndNotify applies an update to one node's list of standby wrappers, and reports any new wrappers to the
@@ -129,7 +129,7 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdat
 func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	machinesWithNewWrapper, ok := r.applyUpdate(update)
 	if len(machinesWithNewWrapper) > 0 {
-		r.Came(machinesWithNewWrapper)
+		r.OnConnected(machinesWithNewWrapper)
 	}
 	return ok
 }
@@ -144,15 +144,15 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 		return nil, false
 	}
 
-	incarnation, isFullList := update.Life, update.All
-	connected, disconnectedIDs := update.Came, update.Gone
+	incarnation, isFullList := update.Incarnation, update.IsFull
+	connected, disconnectedIDs := update.Added, update.Removed
 
 	// The update holds the changes after number update.From, up to and including update.To. These numbers are
 	// comparable with lastChange only if the node has not restarted in between.
 	state := r.nodes[update.Node]
 	sameIncarnation := state != nil && state.incarnation == incarnation
-	missedChanges := !sameIncarnation || update.From > state.lastChange
-	isOutdated := sameIncarnation && update.To < state.lastChange
+	missedChanges := !sameIncarnation || update.AfterChange > state.lastChange
+	isOutdated := sameIncarnation && update.LastChange < state.lastChange
 	if missedChanges && !isFullList {
 		return nil, false
 	}
@@ -171,7 +171,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 		}
 	}
 
-	state.lastChange = update.To
+	state.lastChange = update.LastChange
 	state.reportedAt = time.Now()
 	for _, id := range disconnectedIDs {
 		r.removeWrapper(update.Node, state, id)
@@ -180,7 +180,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 		wrapper := &connected[i]
 		if _, known := state.keys[wrapper.ID]; !known {
 			r.addWrapper(update.Node, state, wrapper)
-			info := &wrapper.Sight
+			info := &wrapper.Info
 			added = append(added, info.Machine)
 		}
 	}
@@ -189,22 +189,22 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 
 // addWrapper adds one wrapper of a node. The caller must hold r.mu.
 func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *StandbyWrapper) {
-	info := &wrapper.Sight // what the wrapper reported about itself
-	key := standbyGroupKey{info.Machine, info.Place}
+	info := &wrapper.Info // what the wrapper reported about itself
+	key := standbyGroupKey{info.Machine, info.StandbyKey}
 	state.keys[wrapper.ID] = key
 
-	process := wrapperProcess{info.BootID, info.Since}
-	if last, isKnown := r.lastAdded[key]; r.Started != nil && (!isKnown || last != process) {
+	process := wrapperProcess{info.BootID, info.StartedAfterBoot}
+	if last, isKnown := r.lastAdded[key]; r.OnNewWrapper != nil && (!isKnown || last != process) {
 		if len(r.lastAdded) >= maxRememberedWrappers {
 			clear(r.lastAdded)
 		}
 		r.lastAdded[key] = process
-		r.Started(info.Machine)
+		r.OnNewWrapper(info.Machine)
 	}
 
 	r.lastSeq++
 	entries := append(slices.Clone(r.wrappers[key]), &registeredStandbyWrapper{
-		node: node, id: wrapper.ID, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
+		node: node, id: wrapper.ID, bootID: info.BootID, startTime: info.StartedAfterBoot, seq: r.lastSeq,
 	})
 	slices.SortFunc(entries, compareNewestFirst)
 	r.wrappers[key] = entries

@@ -35,13 +35,13 @@ const (
 
 // LocalRegistryOptions configures a LocalRegistry. All fields are required.
 type LocalRegistryOptions struct {
-	// Node is this node's ID.
-	Node string
-	// Wanted reports whether this node's current settings enable standby wrappers.
-	Wanted func() bool
-	// Tell sends an update to the leader.
-	Tell func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error)
-	Log  *slog.Logger
+	// NodeID is this node's ID.
+	NodeID string
+	// Enabled reports whether this node's current settings enable standby wrappers.
+	Enabled func() bool
+	// SendUpdate sends an update to the leader.
+	SendUpdate func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error)
+	Log        *slog.Logger
 }
 
 // LocalRegistry tracks the standby wrappers that are connected to this node, and reports them to the leader.
@@ -81,14 +81,14 @@ func NewLocalRegistry(options LocalRegistryOptions) *LocalRegistry {
 	}
 }
 
-// Wanted implements wsgateway.StandbyRegistry. It reports whether standby wrappers are enabled.
-func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
+// IsEnabled implements wsgateway.StandbyRegistry. It reports whether standby wrappers are enabled.
+func (r *LocalRegistry) IsEnabled() bool { return r.options.Enabled() }
 
-// Stay implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
-func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
+// KeepsIdleWrappers implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
+func (r *LocalRegistry) KeepsIdleWrappers() bool { return r.stay.Load() && r.options.Enabled() }
 
-// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper that has just connected.
-func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
+// Add implements wsgateway.StandbyRegistry. It registers a standby wrapper that has just connected.
+func (r *LocalRegistry) Add(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	r.lastChange++
 	id := r.lastChange
@@ -99,8 +99,8 @@ func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Gone implements wsgateway.StandbyRegistry. It unregisters a standby wrapper that has disconnected.
-func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
+// Remove implements wsgateway.StandbyRegistry. It unregisters a standby wrapper that has disconnected.
+func (r *LocalRegistry) Remove(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	id := r.ids[w]
 	delete(r.ids, w)
@@ -111,8 +111,8 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// HandshakesQueued reports to the leader that a connection has had to wait on this node.
-func (r *LocalRegistry) HandshakesQueued() {
+// ReportQueuedHandshake reports to the leader that a connection has had to wait on this node.
+func (r *LocalRegistry) ReportQueuedHandshake() {
 	r.handshakesQueued.Store(true)
 	sleep.NotifyNonBlocking(r.wake)
 }
@@ -129,8 +129,8 @@ func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) 
 	}
 
 	run := dispatch.Run
-	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {
-		wrapper := r.findWrapper(dispatch.IDs[i])
+	for i := range min(len(dispatch.WrapperIDs), len(dispatch.Targets)) {
+		wrapper := r.findWrapper(dispatch.WrapperIDs[i])
 		run.Ref.Target = dispatch.Targets[i]
 		delivered := wrapper != nil && wrapper.Launch(dispatch.Launch, []model.LaunchedRun{run})
 		if !delivered {
@@ -181,7 +181,7 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 		update := r.nextUpdate()
 		update.HandshakesQueued = r.handshakesQueued.Swap(false)
 		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
-		resp, err := r.options.Tell(callCtx, update)
+		resp, err := r.options.SendUpdate(callCtx, update)
 		cancel()
 		if err != nil {
 			// Run will send the changes again. That is harmless even if the leader did apply them.
@@ -191,14 +191,14 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 		}
 
 		r.applyResponse(&update, resp)
-		wantsFullList := resp.Again
+		wantsFullList := resp.NeedsFullUpdate
 		if !wantsFullList {
 			return
 		}
 
 		// A leader that asks again after a full list is newly elected and not ready yet. Retrying is not urgent,
 		// because it will request the list itself.
-		sentFullList := update.All
+		sentFullList := update.IsFull
 		if sentFullList {
 			sleep.For(ctx, updateRetryDelay)
 		}
@@ -214,14 +214,16 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 		return r.fullUpdateLocked()
 	}
 
-	// The update covers the changes after From, up to and including To.
-	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
+	// The update covers the changes after AfterChange, up to and including LastChange.
+	update := StandbyListUpdate{
+		Node: r.options.NodeID, Incarnation: r.incarnation, AfterChange: r.lastAcked, LastChange: r.lastChange,
+	}
 	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
 		if wrapper := r.wrappers[id]; wrapper != nil {
-			info := wrapper.Sight() // what the wrapper reported about itself
-			update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: info})
+			info := wrapper.Info() // what the wrapper reported about itself
+			update.Added = append(update.Added, StandbyWrapper{ID: id, Info: info})
 		} else {
-			update.Gone = append(update.Gone, id)
+			update.Removed = append(update.Removed, id)
 		}
 	}
 	return update
@@ -230,15 +232,15 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 // applyResponse records the leader's response to an update. Unless the leader asks for the full list, the changes in
 // the update count as acknowledged.
 func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResponse) {
-	r.stay.Store(resp.Stay)
+	r.stay.Store(resp.KeepIdle)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.needsFullUpdate = resp.Again
+	r.needsFullUpdate = resp.NeedsFullUpdate
 	if r.needsFullUpdate {
 		return
 	}
-	r.lastAcked = update.To
-	maps.DeleteFunc(r.unacked, func(_, change uint64) bool { return change <= update.To })
+	r.lastAcked = update.LastChange
+	maps.DeleteFunc(r.unacked, func(_, change uint64) bool { return change <= update.LastChange })
 }
 
 // FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
@@ -251,9 +253,11 @@ func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
 
 // fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
 func (r *LocalRegistry) fullUpdateLocked() StandbyListUpdate {
-	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
+	update := StandbyListUpdate{
+		Node: r.options.NodeID, Incarnation: r.incarnation, LastChange: r.lastChange, IsFull: true,
+	}
 	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
-		update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: r.wrappers[id].Sight()})
+		update.Added = append(update.Added, StandbyWrapper{ID: id, Info: r.wrappers[id].Info()})
 	}
 	return update
 }

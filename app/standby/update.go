@@ -8,21 +8,21 @@ import "github.com/syscollective/saltpeter/internal/model"
 type StandbyListUpdate struct {
 	// Node is the ID of the node that sends the update.
 	Node string `cbor:"1,keyasint"`
-	// Life is a random number that the node picks at each start. It tells the leader when the node has restarted, and
-	// is numbering its changes from 1 again.
-	Life uint64 `cbor:"2,keyasint"`
+	// Incarnation is a random number that the node picks at each start. It tells the leader when the node has
+	// restarted, and is numbering its changes from 1 again.
+	Incarnation uint64 `cbor:"2,keyasint"`
 
-	// From is the number of the node's last change before this update.
-	From uint64 `cbor:"3,keyasint,omitempty"`
-	// To is the number of the last change in this update.
-	To uint64 `cbor:"4,keyasint,omitempty"`
+	// AfterChange is the number of the node's last change before this update.
+	AfterChange uint64 `cbor:"3,keyasint,omitempty"`
+	// LastChange is the number of the last change in this update.
+	LastChange uint64 `cbor:"4,keyasint,omitempty"`
 
-	// All is true if Came lists all of the node's wrappers. The update then replaces all earlier ones.
-	All bool `cbor:"5,keyasint,omitempty"`
-	// Came lists the wrappers that have connected, sorted by ID.
-	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"`
-	// Gone lists the IDs of the wrappers that have disconnected.
-	Gone []uint64 `cbor:"7,keyasint,omitempty"`
+	// IsFull is true if Added lists all of the node's wrappers. The update then replaces all earlier ones.
+	IsFull bool `cbor:"5,keyasint,omitempty"`
+	// Added lists the wrappers that have connected, sorted by ID.
+	Added []StandbyWrapper `cbor:"6,keyasint,omitempty"`
+	// Removed lists the WrapperIDs of the wrappers that have disconnected.
+	Removed []uint64 `cbor:"7,keyasint,omitempty"`
 	// HandshakesQueued is true if connections have had to wait on the node since its last update.
 	HandshakesQueued bool `cbor:"8,keyasint,omitempty"`
 }
@@ -30,25 +30,25 @@ type StandbyListUpdate struct {
 // StandbyWrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the
 // node that it is connected to.
 type StandbyWrapper struct {
-	ID    uint64            `cbor:"1,keyasint"`
-	Sight model.StandbyInfo `cbor:"2,keyasint"` // what the wrapper reported about itself
+	ID   uint64            `cbor:"1,keyasint"`
+	Info model.StandbyInfo `cbor:"2,keyasint"` // what the wrapper reported about itself
 }
 
 // UpdateResponse is the leader's response to a StandbyListUpdate.
 type UpdateResponse struct {
-	// Again asks the node for a full update, because the leader lacks the earlier changes.
-	Again bool `cbor:"1,keyasint,omitempty"`
-	// Stay asks standby wrappers to keep running even without launches, because no replacements could be started.
-	Stay bool `cbor:"2,keyasint,omitempty"`
+	// NeedsFullUpdate asks the node for a full update, because the leader lacks the earlier changes.
+	NeedsFullUpdate bool `cbor:"1,keyasint,omitempty"`
+	// KeepIdle asks standby wrappers to keep running even without launches, because no replacements could be started.
+	KeepIdle bool `cbor:"2,keyasint,omitempty"`
 }
 
 // Dispatch tells one node to start a run's command through its standby wrappers. IDs and Targets are parallel lists:
-// wrapper IDs[i] runs target Targets[i].
+// wrapper WrapperIDs[i] runs target Targets[i].
 type Dispatch struct {
-	Launch  model.LaunchID    `cbor:"1,keyasint"`
-	Run     model.LaunchedRun `cbor:"2,keyasint"` // the same for all wrappers, except for Ref.Target
-	IDs     []uint64          `cbor:"3,keyasint"`
-	Targets []uint32          `cbor:"4,keyasint"`
+	Launch     model.LaunchID    `cbor:"1,keyasint"`
+	Run        model.LaunchedRun `cbor:"2,keyasint"` // the same for all wrappers, except for Ref.Target
+	WrapperIDs []uint64          `cbor:"3,keyasint"`
+	Targets    []uint32          `cbor:"4,keyasint"`
 	// RenewIDs lists wrappers that get no launch yet, but must restart their idle timeout.
 	RenewIDs []uint64 `cbor:"5,keyasint,omitempty"`
 }

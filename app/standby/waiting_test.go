@@ -25,8 +25,8 @@ type fakeWaiter struct {
 	targets []uint32
 }
 
-func (w *fakeWaiter) Sight() model.StandbyInfo { return w.info }
-func (w *fakeWaiter) Renew()                   { w.renewals.Add(1) }
+func (w *fakeWaiter) Info() model.StandbyInfo { return w.info }
+func (w *fakeWaiter) Renew()                  { w.renewals.Add(1) }
 func (w *fakeWaiter) Launch(_ model.LaunchID, runs []model.LaunchedRun) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -43,7 +43,9 @@ func (w *fakeWaiter) receivedTargets() []uint32 {
 }
 
 func newFakeWaiter(machine, bootID string, since time.Duration) *fakeWaiter {
-	return &fakeWaiter{info: model.StandbyInfo{Machine: machine, BootID: bootID, Place: "p", Since: since}}
+	return &fakeWaiter{info: model.StandbyInfo{
+		Machine: machine, BootID: bootID, StandbyKey: "p", StartedAfterBoot: since,
+	}}
 }
 
 // fakeCluster connects the registries of several nodes to a leader that the test can replace.
@@ -75,10 +77,10 @@ func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
 
 func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
 	return NewLocalRegistry(LocalRegistryOptions{
-		Node:   name,
-		Wanted: func() bool { return true },
-		Log:    slog.New(slog.DiscardHandler),
-		Tell: func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error) {
+		NodeID:  name,
+		Enabled: func() bool { return true },
+		Log:     slog.New(slog.DiscardHandler),
+		SendUpdate: func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error) {
 			c.mu.Lock()
 			leader, partitioned := c.leader, c.partitioned[name]
 			c.updateCount++
@@ -105,22 +107,26 @@ func (c *fakeCluster) setPartitioned(name string, partitioned bool) {
 // electLeader stops the current leader and starts a new one.
 func (c *fakeCluster) electLeader() *LeaderRegistry {
 	c.deposeLeader()
-	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), Stay: func() bool { return true },
-		Ask: func(ctx context.Context, onUpdate func(StandbyListUpdate)) {
+	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), KeepIdle: func() bool { return true },
+		RequestLists: func(ctx context.Context, onUpdate func(StandbyListUpdate)) {
 			for name, registry := range c.registries {
 				if update, _ := registry.FullUpdate(struct{}{}); !c.isPartitioned(name) {
 					onUpdate(update)
 				}
 			}
 		},
-		HandAt: func(ctx context.Context, node string, h Dispatch) ([]uint32, error) {
+		DeliverToNode: func(ctx context.Context, node string, h Dispatch) ([]uint32, error) {
 			if c.isPartitioned(node) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
 			return c.registries[node].Deliver(h)
 		},
-		Came: func(machines []string) { c.mu.Lock(); c.connected = append(c.connected, machines...); c.mu.Unlock() },
+		OnConnected: func(machines []string) {
+			c.mu.Lock()
+			c.connected = append(c.connected, machines...)
+			c.mu.Unlock()
+		},
 	}
 	ctx, cancel := context.WithCancel(c.t.Context())
 	c.mu.Lock()
@@ -156,21 +162,21 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 		b := newFakeWaiter("b", "x", 1)
 		rejecting := newFakeWaiter("deaf", "x", 1)
 		rejecting.rejects = true
-		c.registries["n1"].Came(a)
-		c.registries["n2"].Came(b)
-		c.registries["n3"].Came(rejecting)
+		c.registries["n1"].Add(a)
+		c.registries["n2"].Add(b)
+		c.registries["n3"].Add(rejecting)
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
-		if !r.Waits("a", "p") || r.Waits("a", "q") || r.Waits("nobody", "p") {
+		if !r.HasStandby("a", "p") || r.HasStandby("a", "q") || r.HasStandby("nobody", "p") {
 			t.Error("Waits is not true for just the registered machine and place")
 		}
-		missed := r.Hand(t.Context(), "p", newLaunch("b", "nobody", "a", "deaf"), model.LaunchedRun{})
+		missed := r.Deliver(t.Context(), "p", newLaunch("b", "nobody", "a", "deaf"), model.LaunchedRun{})
 		if !slices.Equal(missed, []uint32{1, 3}) || !slices.Equal(a.receivedTargets(), []uint32{2}) ||
 			!slices.Equal(b.receivedTargets(), []uint32{0}) {
 			t.Errorf("missed %v, a got %v, b got %v, want [1 3], [2] and [0]",
 				missed, a.receivedTargets(), b.receivedTargets())
 		}
-		if missed := r.Hand(t.Context(), "q", newLaunch("a"), model.LaunchedRun{}); len(missed) != 1 {
+		if missed := r.Deliver(t.Context(), "q", newLaunch("a"), model.LaunchedRun{}); len(missed) != 1 {
 			t.Error("a launch for another place was delivered")
 		}
 		c.mu.Lock()
@@ -191,13 +197,13 @@ func TestRenewReachesOnlyWrappersThatNeedIt(t *testing.T) {
 		unneeded := newFakeWaiter("c", "x", 1)
 		want := map[*fakeWaiter]int32{idle: 3, replaced: 0, busy: 0, unneeded: 0}
 		for w := range want {
-			c.registries["n1"].Came(w)
+			c.registries["n1"].Add(w)
 		}
 		r := c.electLeader()
 
 		for range 5 {
 			time.Sleep(time.Minute)
-			r.Hand(t.Context(), "p", newLaunch("b"), model.LaunchedRun{})
+			r.Deliver(t.Context(), "p", newLaunch("b"), model.LaunchedRun{})
 			r.Renew(t.Context(), "p", []string{"a", "b", "nobody"})
 		}
 
@@ -222,18 +228,18 @@ func TestHandPicksNewestWrapperPerHost(t *testing.T) {
 			t.Helper()
 			time.Sleep(10 * time.Millisecond)
 			synctest.Wait()
-			r.Hand(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
+			r.Deliver(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
 			got := []int{len(older.receivedTargets()), len(newer.receivedTargets()), len(otherHost.receivedTargets())}
 			if !slices.Equal(got, want) {
 				t.Errorf("delivered %v, want %v", got, want)
 			}
 		}
-		c.registries["n1"].Came(newer)
-		c.registries["n2"].Came(older)
+		c.registries["n1"].Add(newer)
+		c.registries["n2"].Add(older)
 		launchAndAssertCounts(0, 1, 0)
-		c.registries["n2"].Came(otherHost)
+		c.registries["n2"].Add(otherHost)
 		launchAndAssertCounts(0, 2, 1)
-		c.registries["n1"].Gone(newer)
+		c.registries["n1"].Remove(newer)
 		launchAndAssertCounts(1, 2, 2)
 	})
 }
@@ -244,26 +250,26 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")
 		a, b := newFakeWaiter("a", "x", 1), newFakeWaiter("b", "x", 1)
-		c.registries["n1"].Came(a)
-		c.registries["n2"].Came(b)
+		c.registries["n1"].Add(a)
+		c.registries["n2"].Add(b)
 		c.setPartitioned("n2", true)
 		time.Sleep(time.Second)
 		r := c.electLeader()
 		synctest.Wait()
-		missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), model.LaunchedRun{})
+		missed := r.Deliver(t.Context(), "p", newLaunch("a", "b"), model.LaunchedRun{})
 		if !slices.Equal(missed, []uint32{1}) {
 			t.Errorf("missed = %v, want [1]", missed)
 		}
 		c.setPartitioned("n2", false)
 		time.Sleep(2 * keepaliveInterval)
-		missed = r.Hand(t.Context(), "p", newLaunch("a", "b"), model.LaunchedRun{})
-		if len(missed) != 0 || !c.registries["n2"].Stay() {
-			t.Errorf("missed = %v, Stay = %t, want none and true", missed, c.registries["n2"].Stay())
+		missed = r.Deliver(t.Context(), "p", newLaunch("a", "b"), model.LaunchedRun{})
+		if len(missed) != 0 || !c.registries["n2"].KeepsIdleWrappers() {
+			t.Errorf("missed = %v, Stay = %t, want none and true", missed, c.registries["n2"].KeepsIdleWrappers())
 		}
-		c.registries["n2"].Gone(b)
+		c.registries["n2"].Remove(b)
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
-		if r.Waits("b", "p") || !r.Waits("a", "p") {
+		if r.HasStandby("b", "p") || !r.HasStandby("a", "p") {
 			t.Error("after b disconnected, a is not the only wrapper waiting")
 		}
 	})
@@ -273,18 +279,18 @@ func TestHandForgetsWrappersOnlyOfNodeThatStaysSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		r := c.electLeader()
-		c.registries["n1"].Came(newFakeWaiter("a", "x", 1))
+		c.registries["n1"].Add(newFakeWaiter("a", "x", 1))
 		time.Sleep(10 * time.Millisecond)
 		c.setPartitioned("n1", true)
 
-		missed := r.Hand(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
-		if len(missed) != 0 || !r.Waits("a", "p") {
+		missed := r.Deliver(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
+		if len(missed) != 0 || !r.HasStandby("a", "p") {
 			t.Errorf("one slow answer has cost the node's wrapper; missed %v", missed)
 		}
 
 		time.Sleep(maxReportGap)
-		r.Hand(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
-		if r.Waits("a", "p") {
+		r.Deliver(t.Context(), "p", newLaunch("a"), model.LaunchedRun{})
+		if r.HasStandby("a", "p") {
 			t.Error("the wrapper of a silent node still gets launches")
 		}
 	})
@@ -300,11 +306,11 @@ func TestRegistriesConvergeAfterLostUpdates(t *testing.T) {
 		for i := range 300 {
 			name := fmt.Sprint("m", i%40)
 			if w := connected[name]; w != nil {
-				c.registries["n1"].Gone(w)
+				c.registries["n1"].Remove(w)
 				delete(connected, name)
 			} else {
 				connected[name] = newFakeWaiter(name, "x", time.Duration(i))
-				c.registries["n1"].Came(connected[name])
+				c.registries["n1"].Add(connected[name])
 			}
 			c.setPartitioned("n1", i%7 < 3)
 			if i%50 == 0 {
@@ -316,7 +322,7 @@ func TestRegistriesConvergeAfterLostUpdates(t *testing.T) {
 		time.Sleep(2 * keepaliveInterval)
 		for i := range 40 {
 			name := fmt.Sprint("m", i)
-			if r.Waits(name, "p") != (connected[name] != nil) {
+			if r.HasStandby(name, "p") != (connected[name] != nil) {
 				t.Errorf("Waits(%s) disagrees with connected = %t", name, connected[name] != nil)
 			}
 		}
@@ -336,15 +342,15 @@ func TestWrapperThatReconnectsIsNotNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		started := 0
 		r := &LeaderRegistry{
-			Ask:     func(context.Context, func(StandbyListUpdate)) {},
-			Came:    func([]string) {},
-			Started: func(string) { started++ },
+			RequestLists: func(context.Context, func(StandbyListUpdate)) {},
+			OnConnected:  func([]string) {},
+			OnNewWrapper: func(string) { started++ },
 		}
 		go r.Lead(t.Context())
 		synctest.Wait()
 		connect := func(node string, since time.Duration) int {
-			wrapper := StandbyWrapper{ID: 1, Sight: model.StandbyInfo{Machine: "m", Since: since}}
-			r.applyUpdateAndNotify(&StandbyListUpdate{Node: node, All: true, Came: []StandbyWrapper{wrapper}})
+			wrapper := StandbyWrapper{ID: 1, Info: model.StandbyInfo{Machine: "m", StartedAfterBoot: since}}
+			r.applyUpdateAndNotify(&StandbyListUpdate{Node: node, IsFull: true, Added: []StandbyWrapper{wrapper}})
 			return started
 		}
 

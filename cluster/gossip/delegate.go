@@ -31,7 +31,7 @@ type memberlistDelegate struct {
 }
 
 // NodeMeta returns the encoded metadata that this node publishes about itself.
-func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
+func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.Metadata().encode() }
 
 // NotifyAlive records a member's address and metadata. It returns an error for a non-member, which makes memberlist
 // ignore that node.
@@ -49,8 +49,8 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	p := d.seen[n.Name]
 	p.ID = n.Name
 	p.State = Gone // only a placeholder: Gossip.Peers corrects it for the peers that are alive
-	p.About = decodeNodeMetadata(n.Meta)
-	p.Gossip = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
+	p.Metadata = decodeNodeMetadata(n.Meta)
+	p.GossipAddr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	d.seen[n.Name] = p
 	return nil
 }
@@ -90,7 +90,7 @@ func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p, known := d.seen[id]; known {
-		p.Left = at
+		p.LeftAt = at
 		// Joining or leaving supersedes the result of the last probe.
 		p.refused = false
 		d.seen[id] = p
@@ -108,7 +108,7 @@ func (d *memberlistDelegate) setProbeRefused(id string, refused bool) {
 	}
 	p.refused = refused
 	if refused {
-		p.Left = d.cfg.Wall()
+		p.LeftAt = d.cfg.Wall()
 	}
 	d.seen[id] = p
 }
@@ -135,8 +135,8 @@ func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Dur
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p, known := d.seen[n.Name]; known {
-		p.Ahead = ahead
-		p.AheadKnown = true
+		p.ClockAhead = ahead
+		p.ClockAheadKnown = true
 		d.seen[n.Name] = p
 	}
 }

@@ -7,8 +7,8 @@
 // All messages are encrypted with the cluster's gossip key and labeled with the cluster's UUID. Messages without both
 // are ignored. If there are several keys, the first is used to encrypt and all are accepted.
 //
-// [Open] returns a [Gossip], which listens on the port and starts memberlist's goroutines. [Gossip.Close] stops them.
-// [Gossip.Run] maintains contact with the other members, and [Gossip.Peers] returns their state.
+// [Open] returns a [GossipAddr], which listens on the port and starts memberlist's goroutines. [GossipAddr.Close] stops
+// them. [GossipAddr.Run] maintains contact with the other members, and [GossipAddr.Peers] returns their state.
 package gossip
 
 import (
@@ -53,35 +53,35 @@ const (
 
 // Peer is the information that gossip has about another member.
 type Peer struct {
-	ID     string
-	About  NodeMetadata
-	Gossip string // host:port of its gossip port
-	State  string // Alive or Gone
-	// Left is when this node saw the peer leave. It is zero if the peer is alive, or left before this node started
+	ID         string
+	Metadata   NodeMetadata
+	GossipAddr string // host:port of its gossip port
+	State      string // Alive or Gone
+	// LeftAt is when this node saw the peer leave. It is zero if the peer is alive, or left before this node started
 	// watching.
-	Left time.Time
-	// Ahead is how far the peer's wall clock is ahead of this node's. It is valid only if AheadKnown is true.
-	Ahead      time.Duration
-	AheadKnown bool
+	LeftAt time.Time
+	// ClockAhead is how far the peer's wall clock is ahead of this node's. It is valid only if ClockAheadKnown is true.
+	ClockAhead      time.Duration
+	ClockAheadKnown bool
 
 	// refused is true if the peer's port was closed at the last health probe. The peer then counts as gone at once,
 	// although memberlist waits several more seconds for it.
 	refused bool
 }
 
-// Config configures a Gossip. All fields except Log and Elsewhere are required.
+// Config configures a GossipAddr. All fields except Log and AlternateHosts are required.
 type Config struct {
 	ID        string   // this node's ID
-	Cluster   string   // the cluster's UUID
+	ClusterID string   // the cluster's UUID
 	Keys      [][]byte // 32 bytes each, newest first
 	Listen    string   // host:port for both TCP and UDP
 	Advertise string   // host at which other nodes reach this one; a port is ignored
-	// About returns the metadata that this node publishes about itself.
-	About func() NodeMetadata
+	// Metadata returns the metadata that this node publishes about itself.
+	Metadata func() NodeMetadata
 	// Members returns the last known host of every member, including this node, by ID.
 	Members func() map[string]string
-	// Elsewhere returns additional hosts at which members may be found. It may be nil.
-	Elsewhere func() []string
+	// AlternateHosts returns additional hosts at which members may be found. It may be nil.
+	AlternateHosts func() []string
 	// Lookup resolves a host name to IP addresses.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	// Wall returns the current wall clock time.
@@ -109,7 +109,7 @@ func Open(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
-	g := &Gossip{cfg: cfg, log: cfg.Log.With("component", "gossip"), announced: cfg.About()}
+	g := &Gossip{cfg: cfg, log: cfg.Log.With("component", "gossip"), announced: cfg.Metadata()}
 	if g.port, err = strconv.Atoi(portText); err != nil {
 		return nil, fmt.Errorf("open gossip port %q: %w", portText, err)
 	}
@@ -139,7 +139,7 @@ func (g *Gossip) memberlistConfig(
 ) (*memberlist.Config, error) {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = g.cfg.ID
-	conf.Label = g.cfg.Cluster
+	conf.Label = g.cfg.ClusterID
 	conf.Transport = trans
 	conf.Logger = logger
 	conf.BindAddr = host
@@ -181,7 +181,7 @@ func (g *Gossip) resolveIP(addr string) string {
 }
 
 // Run takes part in gossip until ctx ends, and then announces that this node is leaving. It periodically contacts the
-// members that are not known to be alive, and announces any change in this node's metadata (Config.About).
+// members that are not known to be alive, and announces any change in this node's metadata (Config.Metadata).
 func (g *Gossip) Run(ctx context.Context) error {
 	ticker := time.NewTicker(joinInterval)
 	defer ticker.Stop()
@@ -199,7 +199,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 
 // announceChangedMetadata sends this node's metadata to the other nodes if it has changed.
 func (g *Gossip) announceChangedMetadata() {
-	metadata := g.cfg.About()
+	metadata := g.cfg.Metadata()
 	if metadata == g.announced {
 		return
 	}
@@ -221,7 +221,7 @@ func (g *Gossip) announceLeave() {
 }
 
 // joinMissingMembers tries to contact the members that are not known to be alive. It tries their last known hosts, and
-// the additional hosts that Config.Elsewhere returns.
+// the additional hosts that Config.AlternateAddresses returns.
 func (g *Gossip) joinMissingMembers(ctx context.Context) {
 	alive := map[string]bool{}
 	for _, m := range g.list.Members() {
@@ -233,8 +233,8 @@ func (g *Gossip) joinMissingMembers(ctx context.Context) {
 			hosts = append(hosts, host)
 		}
 	}
-	if len(hosts) > 0 && g.cfg.Elsewhere != nil {
-		hosts = append(hosts, g.cfg.Elsewhere()...)
+	if len(hosts) > 0 && g.cfg.AlternateHosts != nil {
+		hosts = append(hosts, g.cfg.AlternateHosts()...)
 	}
 
 	for _, host := range hosts {
@@ -260,7 +260,7 @@ func (g *Gossip) Peers() []Peer {
 		i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name })
 		if i >= 0 && !peers[i].refused {
 			peers[i].State = Alive
-			peers[i].Left = time.Time{}
+			peers[i].LeftAt = time.Time{}
 		}
 	}
 	return peers

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
@@ -68,13 +69,13 @@ func (tc *testCluster) open(id, host string, configure func(*Config)) *Gossip {
 	tc.t.Helper()
 	cfg := Config{
 		ID:        id,
-		Cluster:   "c-1",
+		ClusterID: "c-1",
 		Keys:      [][]byte{keyA},
 		Listen:    fmt.Sprintf("%s:%d", host, tc.port),
 		Advertise: host + ":8890",
 		Lookup:    net.DefaultResolver.LookupHost,
-		About: func() NodeMetadata {
-			return NodeMetadata{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"}
+		Metadata: func() NodeMetadata {
+			return NodeMetadata{Name: "name of " + id, NodeAddr: host + ":8890", Version: "1.0", FilesDigest: "f"}
 		},
 		Members: tc.memberHosts,
 		Wall:    time.Now,
@@ -143,9 +144,12 @@ func TestNodesSeeEachOther(t *testing.T) {
 	_, stopC := tc.start("c", tc.host(3), nil)
 	tc.waitForPeer("b is seen with what it says, and its clock", a, "b", func(p *Peer) bool {
 		return isAlive(p) &&
-			p.About == NodeMetadata{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
-			p.Gossip == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.AheadKnown && p.Ahead > 6*time.Second &&
-			p.Ahead < 8*time.Second
+			p.Metadata == NodeMetadata{
+				Name: "name of b", NodeAddr: tc.host(2) + ":8890", Version: "1.0", FilesDigest: "f",
+			} &&
+			p.GossipAddr == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.ClockAheadKnown &&
+			p.ClockAhead > 6*time.Second &&
+			p.ClockAhead < 8*time.Second
 	})
 	tc.waitForPeer("c", b, "c", isAlive)
 	stopC(true)
@@ -154,7 +158,7 @@ func TestNodesSeeEachOther(t *testing.T) {
 	tc.waitForPeer("b does not answer", a, "b", isGone)
 	tc.start("b", tc.host(4), nil)
 	tc.waitForPeer("b is back under another address",
-		a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Node == tc.host(4)+":8890" })
+		a, "b", func(p *Peer) bool { return isAlive(p) && p.Metadata.NodeAddr == tc.host(4)+":8890" })
 }
 
 func TestKilledPeerIsGoneAfterOneProbe(t *testing.T) {
@@ -167,11 +171,11 @@ func TestKilledPeerIsGoneAfterOneProbe(t *testing.T) {
 	// A host that stalls can miss the seconds between the probe and the suspicion timeout, so try again then.
 	await.True(t, "b to count as gone before memberlist's suspicion timeout", func() bool {
 		stopB(false)
-		tc.waitForPeer("b is killed", a, "b", func(p *Peer) bool { return isGone(p) && !p.Left.IsZero() })
+		tc.waitForPeer("b is killed", a, "b", func(p *Peer) bool { return isGone(p) && !p.LeftAt.IsZero() })
 		isOnlySuspected := a.list.NumMembers() == 2
 
 		_, stopB = tc.start("b", tc.host(2), nil)
-		tc.waitForPeer("b is restarted", a, "b", func(p *Peer) bool { return isAlive(p) && p.Left.IsZero() })
+		tc.waitForPeer("b is restarted", a, "b", func(p *Peer) bool { return isAlive(p) && p.LeftAt.IsZero() })
 		return isOnlySuspected
 	})
 }
@@ -184,14 +188,16 @@ func TestAboutChangesPropagate(t *testing.T) {
 	change := func(to string) { mu.Lock(); defer mu.Unlock(); files = to }
 	a, _ := tc.start("a", tc.host(1), nil)
 	b := tc.open("b", tc.host(2), func(c *Config) {
-		c.About = func() NodeMetadata { mu.Lock(); defer mu.Unlock(); return NodeMetadata{Files: files} }
+		c.Metadata = func() NodeMetadata { mu.Lock(); defer mu.Unlock(); return NodeMetadata{FilesDigest: files} }
 	})
-	tc.waitForPeer("b", a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Files == "old" })
+	tc.waitForPeer("b", a, "b", func(p *Peer) bool { return isAlive(p) && p.Metadata.FilesDigest == "old" })
 	change("new")
 	tc.run(b)
 	for _, text := range []string{"new", "newer"} {
 		change(text)
-		tc.waitForPeer("b's files are "+text, a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Files == text })
+		tc.waitForPeer("b's files are "+text, a, "b", func(p *Peer) bool {
+			return isAlive(p) && p.Metadata.FilesDigest == text
+		})
 	}
 }
 
@@ -203,7 +209,7 @@ func TestOtherKeyOrClusterIsIgnored(t *testing.T) {
 	tc.members["other key"], tc.members["other cluster"] = tc.host(3), tc.host(4)
 	a, _ := tc.start("a", tc.host(1), func(c *Config) { c.Keys = [][]byte{keyA, keyB} })
 	otherKey, _ := tc.start("other key", tc.host(3), func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{9}, 32)} })
-	otherCluster, _ := tc.start("other cluster", tc.host(4), func(c *Config) { c.Cluster = "c-2" })
+	otherCluster, _ := tc.start("other cluster", tc.host(4), func(c *Config) { c.ClusterID = "c-2" })
 	b, _ := tc.start("b", tc.host(2), func(c *Config) { c.Keys = [][]byte{keyB, keyA} })
 	tc.waitForPeer("b, which has turned to the next key", a, "b", isAlive)
 	tc.waitForPeer("a, which has not", b, "a", isAlive)

@@ -7,10 +7,10 @@ import (
 
 // NodeMetadata is the information that a node publishes about itself. Overlong fields are truncated.
 type NodeMetadata struct {
-	Name    string `cbor:"1,keyasint,omitempty"`
-	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its port for Raft traffic and requests
-	Version string `cbor:"3,keyasint,omitempty"`
-	Files   string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
+	Name        string `cbor:"1,keyasint,omitempty"`
+	NodeAddr    string `cbor:"2,keyasint,omitempty"` // host:port of its port for Raft traffic and requests
+	Version     string `cbor:"3,keyasint,omitempty"`
+	FilesDigest string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
 }
 
 // The maximum lengths of NodeMetadata's fields, in bytes. Together they fit in memberlist's 512 bytes of node metadata.
@@ -24,10 +24,10 @@ const (
 func (m NodeMetadata) truncated() NodeMetadata {
 	clip := func(s string, maxLen int) string { return s[:min(len(s), maxLen)] }
 	return NodeMetadata{
-		Name:    clip(m.Name, maxNameLen),
-		Node:    clip(m.Node, maxNodeLen),
-		Version: clip(m.Version, maxVersionLen),
-		Files:   clip(m.Files, maxFilesLen),
+		Name:        clip(m.Name, maxNameLen),
+		NodeAddr:    clip(m.NodeAddr, maxNodeLen),
+		Version:     clip(m.Version, maxVersionLen),
+		FilesDigest: clip(m.FilesDigest, maxFilesLen),
 	}
 }
 

@@ -80,7 +80,7 @@ func runMain() int {
 	}
 
 	node, problems := config.ReadNode(fs, os.Environ())
-	if node.Version { // the --version flag
+	if node.PrintVersion { // the --version flag
 		printStdout("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
 		return 0
 	}
@@ -128,7 +128,7 @@ func printError(err error) {
 
 // printSettingsProblems prints the problems found in the node's settings. It reports whether any of them is an error,
 // which prevents the node from starting.
-func printSettingsProblems(problems []model.Problem) bool {
+func printSettingsProblems(problems []model.Diagnostic) bool {
 	fatal := false
 	for _, p := range problems {
 		fmt.Fprintln(stderr, p.String())

@@ -78,7 +78,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	if err := cmp.Or(err, info.CheckErasable(before)); err != nil {
 		return err
 	}
-	if info.Pending && info.Alone && before == 0 && info.Damage == nil { // not started since its recovery
+	if info.Pending && info.IsOnlyMember && before == 0 && info.DamageErr == nil { // not started since its recovery
 		printStdout("This node is already recovered: start it.\n")
 		if dryRun {
 			return nil
@@ -131,19 +131,19 @@ func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
 	if !info.LastTime.IsZero() {
 		printStdout("The last change that it can read is from %s.\n", info.LastTime.Format(time.DateTime+" MST"))
 	}
-	if info.Damage != nil {
-		printStdout("This node's data is damaged: %v\n", info.Damage)
+	if info.DamageErr != nil {
+		printStdout("This node's data is damaged: %v\n", info.DamageErr)
 		before = min(cmp.Or(before, info.LastIndex+1), info.LastIndex+1)
 	}
 	if info.LeftBehind {
 		printStdout("Another node was already recovered. Continue only if its cluster is gone, or stopped for good.\n")
 	}
-	if info.Damage != nil && info.WasClustered {
+	if info.DamageErr != nil && info.WasClustered {
 		printStdout("Its cluster may have MORE members than those above. If one has intact data, replace this node " +
 			"instead:\na recovery would make a second cluster, and every job would run twice.\n")
 	}
 	switch {
-	case before == 0 && info.Alone:
+	case before == 0 && info.IsOnlyMember:
 		printStdout("Everything in this node's log is kept.\n")
 	case before == 0:
 		printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +

@@ -73,8 +73,8 @@ func TestRecoverRefusesWhileMemberHasLeader(t *testing.T) {
 		t.Helper()
 		code := runRecover([]string{"-y", "--data-dir", dir, "--node-file", dir + "/node"})
 		after, err := member.InspectRecovery(config.Node{DataDir: dir})
-		if err != nil || code != wantCode || after.Alone != want {
-			t.Fatalf("exit %d, recovered = %v, %v, want %d and %v", code, after.Alone, err, wantCode, want)
+		if err != nil || code != wantCode || after.IsOnlyMember != want {
+			t.Fatalf("exit %d, recovered = %v, %v, want %d and %v", code, after.IsOnlyMember, err, wantCode, want)
 		}
 	}
 
@@ -91,7 +91,7 @@ type emptyFSM struct{ raft.FSM }
 
 func (emptyFSM) Apply(*raft.Log) any  { return []any{} }
 func (emptyFSM) AppliedIndex() uint64 { return 0 }
-func (emptyFSM) Worked() uint64       { return 0 }
+func (emptyFSM) Progress() uint64     { return 0 }
 func (emptyFSM) SnapshotSize() int64  { return 0 }
 
 // startThreeVoters runs the nodes a, b and c, of which c uses the data directory dir.

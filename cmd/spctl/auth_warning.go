@@ -22,7 +22,7 @@ func (c *cli) warnAuthOffOnce() {
 		}
 	}
 
-	c.stderrUnlessQuiet("%s\n", c.colorize(term.Yellow, "! "+api.Banner))
+	c.stderrUnlessQuiet("%s\n", c.colorize(term.Yellow, "! "+api.AuthOffBanner))
 
 	// One warning is enough here, because spctl status shows its own every time.
 	if marker != "" {

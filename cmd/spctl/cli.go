@@ -247,14 +247,14 @@ func (c *cli) apiClient() (*client.Client, error) {
 
 	trustsNetwork, _ := strconv.ParseBool(c.getenv("SPCTL_TRUST_NETWORK"))
 	c.client, err = client.New(client.Config{
-		Addrs:        addrs,
-		CAs:          cas,
-		UserAgent:    "spctl/" + version(),
-		Token:        secret,
-		SudoUser:     c.getenv("SUDO_USER"),
-		TrustNetwork: trustsNetwork,
-		Dial:         c.dial,
-		Stale:        true, // accept a node's local state while the cluster has no leader
+		Addrs:              addrs,
+		CAs:                cas,
+		UserAgent:          "spctl/" + version(),
+		Token:              secret,
+		SudoUser:           c.getenv("SUDO_USER"),
+		AllowTokenOverHTTP: trustsNetwork,
+		Dial:               c.dial,
+		AllowStale:         true, // accept a node's local state while the cluster has no leader
 	})
 	return c.client, err
 }

@@ -130,7 +130,7 @@ func (c *cli) listClusterMembers(ctx context.Context, cl *client.Client, _ []str
 func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bool) error {
 	initCluster := cl.InitCluster
 	if forceInit {
-		initCluster = cl.InitClusterBeside // creates the cluster beside any that the peers belong to
+		initCluster = cl.ForceInitCluster // creates the cluster beside any that the peers belong to
 	}
 	resp, err := initCluster(ctx)
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 	created := &resp.Value
 
 	// The node reinitializes itself before it becomes the leader, which takes a moment.
-	firstNode := cl.First()
+	firstNode := cl.ForFirstAddr()
 	for {
 		current, err := firstNode.Cluster(ctx)
 		if err == nil && isNewClusterReady(&current.Value, created) {
@@ -159,7 +159,7 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 
 // isNewClusterReady reports whether the cluster that was just created is working, judging by its current status.
 func isNewClusterReady(current *api.Cluster, created *api.ClusterBegun) bool {
-	stillForming := current.Forming != "" // Forming says why the node is not a working member
+	stillForming := current.NotMemberReason != "" // Forming says why the node is not a working member
 	if current.ID != created.ID || stillForming || current.Leader == "" {
 		return false
 	}

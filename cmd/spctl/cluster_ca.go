@@ -17,7 +17,7 @@ func (c *cli) clusterCACommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			ctx, cancel := c.requestContext(ctx)
 			defer cancel()
-			resp, err := cl.Authority(ctx)
+			resp, err := cl.CertificateAuthority(ctx)
 			return printResponse(c, resp, err, func(ca *api.Authority) {
 				if !ca.InUse {
 					c.stderr("warning: this node uses api_tls_cert instead, so clients need that certificate's CA\n")

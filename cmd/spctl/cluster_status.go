@@ -80,8 +80,8 @@ func describeClusterLeader(cluster *api.Cluster) string {
 		return "none"
 	}
 	text := cluster.Leader
-	if cluster.LedMillis != nil {
-		text += " for " + formatRoughDuration(time.Duration(*cluster.LedMillis)*time.Millisecond)
+	if cluster.LeaderTenureMillis != nil {
+		text += " for " + formatRoughDuration(time.Duration(*cluster.LeaderTenureMillis)*time.Millisecond)
 	}
 	text += fmt.Sprintf(", term %d", cluster.Term)
 	if cluster.Schedules != nil && cluster.Schedules.LagMillis != nil {
@@ -103,7 +103,7 @@ func clusterMemberTable(cluster *api.Cluster) *term.Table {
 		Header: []string{
 			"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "SEEN", "CLOCK", "DISK", "WRAPPERS",
 		},
-		Optional: []string{"APPLIED", "WRAPPERS", "VERSION", "CLOCK", "DISK", "VOTE"},
+		OptionalColumns: []string{"APPLIED", "WRAPPERS", "VERSION", "CLOCK", "DISK", "VOTE"},
 	}
 	leader := findLeader(cluster)
 	for i := range cluster.Members {
@@ -127,7 +127,7 @@ func memberRow(m, leader *api.ClusterMember) []any {
 	if m.ContactMillis != nil {
 		lastContact = formatMillis(*m.ContactMillis, "")
 	}
-	clock := term.Cell{Text: formatClockOffset(m.ClockMillis)}
+	clock := term.Cell{Text: formatClockOffset(m.ClockOffsetMillis)}
 	if isClockSkewed(m) {
 		clock = term.Colored(clock.Text+" !", term.Yellow)
 	}
@@ -175,8 +175,8 @@ func (c *cli) scheduleSummaryLine(s *api.Schedules) string {
 // clusterWarnings returns the problems of the cluster and its members that need an operator's attention.
 func clusterWarnings(cluster *api.Cluster) []string {
 	var warnings []string
-	if cluster.Forming != "" { // the reason why the responding node is not a working member yet
-		warnings = append(warnings, cluster.Forming)
+	if cluster.NotMemberReason != "" { // the reason why the responding node is not a working member yet
+		warnings = append(warnings, cluster.NotMemberReason)
 	}
 	warnings = append(warnings, cluster.Faults...)
 
@@ -201,10 +201,10 @@ func clusterWarnings(cluster *api.Cluster) []string {
 
 // describeMemberProblems returns a phrase for each problem of the member m. leader may be nil.
 func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) (problems []string) {
-	if m.Diverged && m.Stuck != "" {
-		problems = append(problems, m.Stuck)
+	if m.Diverged && m.UnfitReason != "" {
+		problems = append(problems, m.UnfitReason)
 	}
-	if obstacle := m.Obstacle(); m.State == "unreachable" && m.Problem == "" {
+	if obstacle := m.UnhealthyReason(); m.State == "unreachable" && m.Problem == "" {
 		problems = append(problems, obstacle+gossipStatusSuffix(m))
 	} else if obstacle != "" {
 		problems = append(problems, obstacle)
@@ -222,11 +222,11 @@ func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) 
 
 	if isClockSkewed(m) {
 		direction := "ahead"
-		if *m.ClockMillis < 0 {
+		if *m.ClockOffsetMillis < 0 {
 			direction = "behind"
 		}
 		offset := clockOffset(m).Abs()
-		problems = append(problems, fmt.Sprintf("clock is %s %s (limit %s)", offset, direction, api.ClockShown))
+		problems = append(problems, fmt.Sprintf("clock is %s %s (limit %s)", offset, direction, api.ClockOffsetWarning))
 	}
 	return problems
 }
@@ -235,12 +235,12 @@ func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) 
 // The text says what other nodes have seen of the member through the gossip protocol. It is "" if they know nothing.
 func gossipStatusSuffix(m *api.ClusterMember) string {
 	switch {
-	case m.Seen == "":
+	case m.GossipState == "":
 		return ""
-	case m.Seen == "alive" && m.SeenAddress != m.Address:
-		return " at " + m.Address + "; gossip sees it at " + m.SeenAddress
+	case m.GossipState == "alive" && m.GossipAddress != m.Address:
+		return " at " + m.Address + "; gossip sees it at " + m.GossipAddress
 	default:
-		return " (gossip: " + m.Seen + ")"
+		return " (gossip: " + m.GossipState + ")"
 	}
 }
 
@@ -257,15 +257,16 @@ func versionDiffers(m, leader *api.ClusterMember) bool {
 	return leader != nil && m.Version != "" && m.Version != leader.Version
 }
 
-// isClockSkewed reports whether a member's clock is off by more than api.ClockShown, the threshold for a warning.
+// isClockSkewed reports whether a member's clock is off by more than api.ClockOffsetWarning, the threshold for a
+// warning.
 func isClockSkewed(m *api.ClusterMember) bool {
-	return m.ClockMillis != nil && clockOffset(m).Abs() > api.ClockShown
+	return m.ClockOffsetMillis != nil && clockOffset(m).Abs() > api.ClockOffsetWarning
 }
 
 // clockOffset returns how far a member's clock is ahead, or a negative duration if it is behind. m.ClockMillis must not
 // be nil.
 func clockOffset(m *api.ClusterMember) time.Duration {
-	return time.Duration(*m.ClockMillis) * time.Millisecond
+	return time.Duration(*m.ClockOffsetMillis) * time.Millisecond
 }
 
 // formatClockOffset formats a clock offset given in milliseconds. Offsets of a second or more are shown in seconds.

@@ -17,7 +17,7 @@ import (
 // fakeCluster is a three-node cluster with one node down.
 type fakeCluster struct {
 	removeRequests []string
-	leader         string // set by Transfer
+	leader         string // set by TransferLeader
 }
 
 func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
@@ -29,12 +29,12 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 	next := api.TimeOf(apitest.SampleNode().Now().Add(3 * time.Second))
 	disk, wrappers := 4, 3402
 	return api.Cluster{
-		ID:           "prod",
-		Leader:       cmp.Or(f.leader, "sp-2"),
-		Term:         41,
-		Voters:       3,
-		ConfigDigest: "new",
-		LedMillis:    &led,
+		ID:                 "prod",
+		Leader:             cmp.Or(f.leader, "sp-2"),
+		Term:               41,
+		Voters:             3,
+		ConfigDigest:       "new",
+		LeaderTenureMillis: &led,
 		Schedules: &api.Schedules{
 			Jobs: 412, Running: 7, Missed: 2, Next: &next, NextJob: "cache_warm", LagMillis: &late,
 		},
@@ -48,11 +48,11 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 					Version:      "1.3.2",
 					ConfigDigest: "old",
 				},
-				State:         "follower",
-				Applied:       new(uint64(93)),
-				ContactMillis: &contact,
-				ClockMillis:   &clock,
-				Lag:           &lag,
+				State:             "follower",
+				Applied:           new(uint64(93)),
+				ContactMillis:     &contact,
+				ClockOffsetMillis: &clock,
+				Lag:               &lag,
 			},
 			{
 				Member: api.Member{
@@ -72,10 +72,11 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 			},
 			{
 				Member: api.Member{
-					Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0", Seen: "alive",
+					Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0",
+					GossipState: "alive",
 				},
-				State:       "unreachable",
-				SeenAddress: "10.0.1.99:8890",
+				State:         "unreachable",
+				GossipAddress: "10.0.1.99:8890",
 			},
 		},
 	}, nil
@@ -99,7 +100,7 @@ func (f *fakeCluster) Init(context.Context, model.Actor, bool) (api.ClusterBegun
 	return api.ClusterBegun{}, model.Errorf(model.CodeConflict, "this node is a member of cluster prod already")
 }
 
-func (f *fakeCluster) Moved(context.Context, model.Actor) (api.Member, error) {
+func (f *fakeCluster) ConfirmMove(context.Context, model.Actor) (api.Member, error) {
 	return api.Member{Name: "sp-2", Address: "10.0.2.12:8890"}, nil
 }
 
@@ -116,7 +117,7 @@ func (f *fakeCluster) Leave(ctx context.Context, by model.Actor, force bool) (ap
 	return f.Remove(ctx, by, "sp-2", force)
 }
 
-func (f *fakeCluster) Transfer(_ context.Context, _ model.Actor, node string) (api.Transferred, error) {
+func (f *fakeCluster) TransferLeader(_ context.Context, _ model.Actor, node string) (api.Transferred, error) {
 	f.leader = node
 	return api.Transferred{From: "sp-2", To: node, Term: 42, Millis: 12}, nil
 }
@@ -175,11 +176,11 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 		m.Version = "1.4.0"
 		m.ConfigDigest = "new"
 		m.State = "follower"
-		m.Seen = ""
+		m.GossipState = ""
 		m.Applied = new(uint64(1893021))
 		m.Lag = &lag
 		m.ContactMillis = &contact
-		m.ClockMillis = &clock
+		m.ClockOffsetMillis = &clock
 		m.DiskUsed = &disk
 		m.Wrappers = &wrappers
 	}
@@ -212,7 +213,7 @@ func TestClusterStatusSaysHealthyBesideFailedChecks(t *testing.T) {
 }
 
 func TestStatusCommandsNameStuckMember(t *testing.T) {
-	member := api.Member{Name: "sp-2", Voter: true, Seen: "alive", Stuck: "can't connect to sp-3"}
+	member := api.Member{Name: "sp-2", Voter: true, GossipState: "alive", UnfitReason: "can't connect to sp-3"}
 	var status api.Status
 	status.Cluster.Members = []api.Member{member}
 
@@ -223,7 +224,7 @@ func TestStatusCommandsNameStuckMember(t *testing.T) {
 	if len(warnings.lines) != 1 || !strings.HasPrefix(warnings.lines[0].Text, "sp-2 can't connect to sp-3") {
 		t.Errorf("status warns %v, want the stuck member", warnings.lines)
 	}
-	if len(problems) != 2 || problems[0] != member.Stuck || !strings.HasPrefix(problems[1], "state differs") {
+	if len(problems) != 2 || problems[0] != member.UnfitReason || !strings.HasPrefix(problems[1], "state differs") {
 		t.Errorf("cluster status warns %q, want the link and the state", problems)
 	}
 }

@@ -154,8 +154,8 @@ func (g clusterGoal) checkPossible(cluster *api.Cluster) error {
 
 func (g clusterGoal) findObstacles(cluster *api.Cluster) []string {
 	obstacles := slices.Clone(cluster.Faults)
-	if cluster.Forming != "" || cluster.Leader == "" {
-		obstacles = append(obstacles, cmp.Or(cluster.Forming, "no leader is known"))
+	if cluster.NotMemberReason != "" || cluster.Leader == "" {
+		obstacles = append(obstacles, cmp.Or(cluster.NotMemberReason, "no leader is known"))
 	}
 	if cluster.Voters < int(g.voters) {
 		obstacles = append(obstacles, fmt.Sprintf("the cluster has %d of %d voters", cluster.Voters, g.voters))
@@ -166,14 +166,14 @@ func (g clusterGoal) findObstacles(cluster *api.Cluster) []string {
 	toStop := slices.IndexFunc(cluster.Members, g.isToStop)
 	for _, m := range cluster.Members {
 		if toStop >= 0 && m.FaultyLinkTo == cluster.Members[toStop].Name {
-			m.Stuck = "" // that link won't be needed
+			m.UnfitReason = "" // that link won't be needed
 		}
 		switch hasReported := m.Wrappers != nil; {
 		case g.isToStop(m):
-		case m.Obstacle() == "" && hasReported:
+		case m.UnhealthyReason() == "" && hasReported:
 			healthy++
 		default:
-			ofMembers = append(ofMembers, m.Name+": "+cmp.Or(m.Obstacle(), "has not reported on its health"))
+			ofMembers = append(ofMembers, m.Name+": "+cmp.Or(m.UnhealthyReason(), "has not reported on its health"))
 		}
 	}
 

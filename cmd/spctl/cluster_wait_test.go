@@ -19,15 +19,15 @@ func TestClusterWait(t *testing.T) {
 		return api.ClusterMember{Member: api.Member{Name: name, Voter: true}, Wrappers: new(0)}
 	}
 	status := func(members ...api.ClusterMember) *api.Cluster {
-		hasObstacle := slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.Obstacle() != "" })
+		hasObstacle := slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.UnhealthyReason() != "" })
 		return &api.Cluster{Leader: "a", Voters: len(members), Members: members, Healthy: !hasObstacle}
 	}
 	a, b, c, down, copying := member("a"), member("b"), member("c"), member("c"), member("c")
 	down.State = "unreachable"
 	copying.MissingSegments = 1
 	bWithoutC, cWithoutB := b, c
-	bWithoutC.Stuck, bWithoutC.FaultyLinkTo = "has no reliable link to c", "c"
-	cWithoutB.Stuck, cWithoutB.FaultyLinkTo = "has no reliable link to b", "b"
+	bWithoutC.UnfitReason, bWithoutC.FaultyLinkTo = "has no reliable link to c", "c"
+	cWithoutB.UnfitReason, cWithoutB.FaultyLinkTo = "has no reliable link to b", "b"
 	brokenLink := status(a, bWithoutC, cWithoutB)
 	all := status(a, b, c)
 	all.FailedChecks = []api.Check{{Check: "notify"}}

@@ -16,10 +16,10 @@ import (
 
 // configCheckResult is the output of spctl config check -o json.
 type configCheckResult struct {
-	Valid    bool            `json:"valid"`
-	Jobs     int             `json:"jobs"`
-	Files    int             `json:"files"`
-	Problems []model.Problem `json:"problems"`
+	Valid    bool               `json:"valid"`
+	Jobs     int                `json:"jobs"`
+	Files    int                `json:"files"`
+	Problems []model.Diagnostic `json:"problems"`
 }
 
 func (c *cli) configCommand() *cobra.Command {
@@ -105,7 +105,7 @@ func (c *cli) checkDirectory(ctx context.Context, dir string, opts checkOptions)
 	isDir := err == nil && info.IsDir()
 	var result *config.Result
 	if isDir {
-		result = config.Load(dir).CheckAlone()
+		result = config.Load(dir).CheckWithoutCluster()
 	} else {
 		result = config.LoadFile(dir)
 	}
@@ -127,7 +127,7 @@ func (c *cli) checkDirectory(ctx context.Context, dir string, opts checkOptions)
 		}
 	}
 	if opts.strict {
-		result.RejectIgnored()
+		result.TreatIgnoredAsErrors()
 	}
 	return result, nil
 }
@@ -149,7 +149,7 @@ func (c *cli) checkCertificate(result *config.Result) {
 	}
 	// A bad certificate can fail spctl config check, although a node would still activate the configuration.
 	configLevels := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
-	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
+	result.AddCertificateDiagnostic(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
 
 // wholeDirectory represents all files in a list of file names.
@@ -157,10 +157,11 @@ const wholeDirectory = "."
 
 // keepRelevantProblems reduces a result to its errors, and the other problems of the named files.
 func keepRelevantProblems(result *config.Result, files []string) {
-	result.Problems = slices.DeleteFunc(result.Problems, func(p model.Problem) bool {
+	result.Diagnostics = slices.DeleteFunc(result.Diagnostics, func(p model.Diagnostic) bool {
 		isNamed := slices.Contains(files, wholeDirectory) || slices.Contains(files, p.File)
-		// In files written for the Python Saltpeter, the differences from it are warnings instead of notes, and stay.
-		isDropped := (p.Python && p.Level == config.LevelNote) || (!isNamed && p.Level != config.LevelError)
+		// In files written for the IsPythonDifference Saltpeter, the differences from it are warnings instead of notes,
+		// and stay.
+		isDropped := (p.IsPythonDifference && p.Level == config.LevelNote) || (!isNamed && p.Level != config.LevelError)
 		if isDropped && p.Level == config.LevelNote {
 			result.Counts.Notes--
 		} else if isDropped {
@@ -174,15 +175,15 @@ func (c *cli) showConfigCheck(dir string, result *config.Result) error {
 	if c.wantsJSONOrYAML() {
 		return c.printValue(configCheckResult{
 			Valid: result.OK(), Jobs: result.Counts.Jobs, Files: result.Counts.Files,
-			Problems: append([]model.Problem{}, result.Problems...), // prints as [] if empty, not as null
+			Problems: append([]model.Diagnostic{}, result.Diagnostics...), // prints as [] if empty, not as null
 		})
 	}
-	c.stdout("%s%s\n", formatProblemsIn(dir, result.Problems), result.Summary())
+	c.stdout("%s%s\n", formatProblemsIn(dir, result.Diagnostics), result.Summary())
 	return nil
 }
 
 // formatProblemsIn formats the problems of the files in dir, with paths that open from the working directory.
-func formatProblemsIn(dir string, problems []model.Problem) string {
+func formatProblemsIn(dir string, problems []model.Diagnostic) string {
 	problems = slices.Clone(problems)
 	for i, p := range problems {
 		path := filepath.Join(dir, p.File)
@@ -190,5 +191,5 @@ func formatProblemsIn(dir string, problems []model.Problem) string {
 			problems[i].File = path
 		}
 	}
-	return config.Format(problems)
+	return config.FormatDiagnostics(problems)
 }

@@ -67,7 +67,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	for _, j := range result.Jobs {
 		m := matches[targetExpressionOf(j)]
 		m.addProblems(result, j.Name)
-		masterErrors = append(masterErrors, m.matched.Failed...)
+		masterErrors = append(masterErrors, m.matched.MasterErrors...)
 	}
 
 	slices.Sort(masterErrors)
@@ -118,11 +118,11 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 		if e.Code == model.CodeTooLarge {
 			level = config.LevelNote // the list is too long to check in one request
 		}
-		result.AddTargetsProblem(job, level, e.Message, e.Hint)
+		result.AddTargetsDiagnostic(job, level, e.Message, e.Hint)
 		return
 	}
 	if len(m.matched.Machines) == 0 {
-		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
+		result.AddTargetsDiagnostic(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
 		return
 	}
 
@@ -138,7 +138,7 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	total := len(unknown)
 	names := units.JoinNames(unknown, total, maxListedUnknownMachines)
 	const noHint = ""
-	result.AddTargetsProblem(job, config.LevelWarning, names+": "+unknownMachineText(m.matched.Launcher), noHint)
+	result.AddTargetsDiagnostic(job, config.LevelWarning, names+": "+unknownMachineText(m.matched.Launcher), noHint)
 }
 
 // checkMaintenanceMachines checks the machine names in the configuration's saltpeter_maintenance section. It adds a
@@ -167,7 +167,7 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 		if slices.ContainsFunc(fleet, matchesName) {
 			continue
 		}
-		result.AddMaintenanceProblem(name, config.LevelWarning, "no known machine is called "+name,
+		result.AddMaintenanceDiagnostic(name, config.LevelWarning, "no known machine is called "+name,
 			suggest.DidYouMean(name, fleet))
 	}
 	return nil
@@ -190,13 +190,13 @@ func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *
 	for _, p := range dryRun.Value.Problems {
 		isAboutNode := !slices.Contains(result.Files, p.File)
 		if p.Level == config.LevelError || isAboutNode {
-			result.AddProblem(p)
+			result.AddDiagnostic(p)
 		}
 	}
 
 	changes := dryRun.Value.Changes
 	if changes != nil && changes.Deletes != (api.Deletion{}) {
-		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),
+		result.AddSettingsDiagnostic(config.LevelWarning, historyDeletionText(changes.Deletes),
 			"check their numbers and units")
 	}
 	return nil

@@ -42,7 +42,7 @@ func (c *cli) doctorCommand() *cobra.Command {
 }
 
 func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines []string) error {
-	resp, err := cl.Doctor(ctx, machines)
+	resp, err := cl.Diagnose(ctx, machines)
 	// If err is not nil, printResponse and errorOrExitCode just return it.
 	err = printResponse(c, resp, err, func(h *api.Health) { c.showHealthChecks(h, "WHERE", ": ") })
 	return errorOrExitCode(err, resp.Value.Healthy, exitFailed)

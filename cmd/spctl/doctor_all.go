@@ -18,7 +18,7 @@ import (
 func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error {
 	all := api.Diagnosis{Health: api.Health{Healthy: true, Checks: []api.Check{}}}
 	for {
-		resp, err := cl.DoctorAll(ctx, all.Next)
+		resp, err := cl.DiagnoseFleet(ctx, all.Next)
 		if err != nil {
 			return err
 		}

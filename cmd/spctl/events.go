@@ -12,14 +12,14 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
-// These are the values of client.EventsAfter.Since that are not event IDs.
+// These are the values of client.EventOptions.AfterID that are not event IDs.
 const (
 	sinceOldestEvent = "0"
 	sinceNextEvent   = ""
 )
 
 func (c *cli) eventsCommand() *cobra.Command {
-	req := client.EventsAfter{Since: sinceOldestEvent}
+	req := client.EventOptions{AfterID: sinceOldestEvent}
 	var since string
 	cmd := &cobra.Command{
 		Use:   "events [-f] [--topics LIST] [--since ID]",
@@ -30,9 +30,9 @@ func (c *cli) eventsCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case cmd.Flags().Changed("since"):
-				req.Since = since
+				req.AfterID = since
 			case req.Follow:
-				req.Since = sinceNextEvent
+				req.AfterID = sinceNextEvent
 			}
 			cl, err := c.apiClient()
 			if err != nil {
@@ -48,10 +48,10 @@ func (c *cli) eventsCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.EventsAfter) error {
+func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.EventOptions) error {
 	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
-	req.Trouble = c.printRetrying // called before each retry while no node responds
+	req.OnRetry = c.printRetrying // called before each retry while no node responds
 	return cl.Events(ctx, req, func(e client.StreamEvent) error {
 		if e.Gap != nil {
 			c.stderr("events after %s are no longer kept\n", term.Printable(e.Gap.Since))
@@ -77,10 +77,10 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.Planned != 0 {
 		fields = append(fields, "for "+c.formatTime(e.Planned))
 	}
-	if e.Again { // the machine's real result has replaced one that was assumed from its silence
+	if e.IsCorrection { // the machine's real result has replaced one that was assumed from its silence
 		fields = append(fields, "(after an assumed result)")
 	}
-	if e.Update {
+	if e.IsAlertUpdate {
 		fields = append(fields, "(update)")
 	}
 	if e.Actor != "" {

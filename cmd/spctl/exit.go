@@ -91,7 +91,7 @@ func (c *cli) reportError(ctx context.Context, err error) int {
 // out of date.
 func (c *cli) staleResponseWarning() string {
 	text := "this is the node's local view"
-	if age := c.client.Age(); age >= time.Second {
+	if age := c.client.Staleness(); age >= time.Second {
 		text += ", as of " + formatRoughDuration(age) + " ago"
 	}
 	return text + ": nothing new starts until there is a leader"
@@ -103,17 +103,17 @@ func (c *cli) warnIfStaleOrAuthOff(err error) {
 	if hasErrorMessage(err) && c.wantsJSONOrYAML() {
 		return // the error was printed as JSON, and standard error must stay valid JSON
 	}
-	if c.client.Stale() {
+	if c.client.LastReadWasStale() {
 		c.stderr("%s\n", c.colorize(term.Red, "! "+c.staleResponseWarning()))
 	}
-	if c.client.Unguarded() { // a node has authentication turned off
+	if c.client.SawAuthDisabled() { // a node has authentication turned off
 		c.warnAuthOffOnce()
 	}
 }
 
 // printErrorJSON writes e to standard error in the API's JSON error format.
 func (c *cli) printErrorJSON(e *model.Error) {
-	text, _ := plain.JSONLine(api.NewProblem(e)) // it holds only text and numbers
+	text, _ := plain.JSONLine(api.NewErrorBody(e)) // it holds only text and numbers
 	_, _ = c.errOut.Write(text)
 }
 

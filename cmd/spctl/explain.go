@@ -77,7 +77,7 @@ func (c *cli) explainCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.exprs, "expr", nil, "the expression; repeat it for a list")
 	flags.StringVar(&f.Zone, "timezone", "", "IANA time zone of the expression (UTC)")
-	flags.StringVar(&f.Match, "day-match", "", "how to combine day of month and day of week: and, or")
+	flags.StringVar(&f.DayMatch, "day-match", "", "how to combine day of month and day of week: and, or")
 	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
 	flags.StringVar(&f.Except, "except", "", "days to skip, such as 25 dec,2026-12-28..2026-12-31")
 	flags.StringVar(&f.job, "job", "", "the same as JOB")
@@ -118,12 +118,12 @@ func (c *cli) loadJobToExplain(dir, name string) (*model.Job, error) {
 		return nil, notFoundErrorf("%s has no job %s", dir, name)
 	}
 
-	errs := slices.DeleteFunc(result.Problems, func(p model.Problem) bool { return p.Level != config.LevelError })
+	errs := slices.DeleteFunc(result.Diagnostics, func(p model.Diagnostic) bool { return p.Level != config.LevelError })
 	errorCount := units.FormatCount(len(errs), "error")
 	// affectsSchedule may be called only if the job was found.
-	affectsSchedule := func(p model.Problem) bool { return problemAffectsSchedule(p, result.Jobs[i]) }
+	affectsSchedule := func(p model.Diagnostic) bool { return problemAffectsSchedule(p, result.Jobs[i]) }
 	if !found || slices.ContainsFunc(errs, affectsSchedule) {
-		c.stderr("%s", config.Format(errs))
+		c.stderr("%s", config.FormatDiagnostics(errs))
 		return nil, model.Errorf(model.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
 	}
 	if len(errs) > 0 {
@@ -135,7 +135,7 @@ func (c *cli) loadJobToExplain(dir, name string) (*model.Job, error) {
 
 // problemAffectsSchedule reports whether a configuration problem may make the job's schedule wrong. That is so if the
 // problem is in the job itself, or in a calendar of days that the job excludes.
-func problemAffectsSchedule(p model.Problem, job *model.Job) bool {
+func problemAffectsSchedule(p model.Diagnostic, job *model.Job) bool {
 	// Any problem in the job counts. For example, a job that is defined twice is still parsed, but may have the wrong
 	// schedule.
 	if isProblemUnder(p, job.Name) {
@@ -160,7 +160,7 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 	if err != nil {
 		return explainJobNotFound(ctx, cl, name, err)
 	}
-	next, err := cl.NextOf(ctx, name, after, f.count)
+	next, err := cl.NextStarts(ctx, name, after, f.count)
 	if err != nil {
 		return err
 	}
@@ -182,8 +182,8 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 	switch {
 	case !f.hasExpr:
 		return usageErrorf("--expr is missing").WithHint("usage: spctl jobs explain --expr '0 2 * * *'")
-	case f.Match != "" && f.Match != "or" && f.Match != "and":
-		return usageErrorf("--day-match %q is unknown", f.Match).WithHint("use and, or")
+	case f.DayMatch != "" && f.DayMatch != "or" && f.DayMatch != "and":
+		return usageErrorf("--day-match %q is unknown", f.DayMatch).WithHint("use and, or")
 	}
 	after, err := f.parseAfterFlag(c)
 	if err != nil {

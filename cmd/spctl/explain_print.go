@@ -62,7 +62,7 @@ func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string
 	if zonesDiffer { // the excluded dates are in the job's zone, not the user's
 		zoneSuffix = " in " + zoneName
 	}
-	c.showExcludedDays(explanation.Off, zoneSuffix)
+	c.showExcludedDays(explanation.SkippedDays, zoneSuffix)
 	return nil
 }
 
@@ -92,9 +92,9 @@ func zoneLabel(zone *time.Location, times []time.Time) string {
 func (c *cli) showExcludedDays(days []cronexpr.SkippedDay, zoneSuffix string) {
 	for len(days) > 0 {
 		first := days[0]
-		reason := first.For
+		reason := first.Reason
 		count := 1
-		for count < len(days) && days[count].For == reason && isNextDay(days[count-1].Day, days[count].Day) {
+		for count < len(days) && days[count].Reason == reason && isNextDay(days[count-1].Day, days[count].Day) {
 			count++
 		}
 

@@ -22,7 +22,7 @@ import (
 // To follow a run is to print its progress while it happens. One goroutine polls the node for changes to the run, and
 // prints the machines' states. For each machine that has started, it starts a stream: a goroutine that prints that
 // machine's output (see follow_output.go). A machine has "ended" once it has a final result, such as ok or lost.
-// A lost machine is "back" (api.Machine.Back) if it has reconnected and is still running the command.
+// A lost machine is "back" (api.Machine.Reconnected) if it has reconnected and is still running the command.
 
 const (
 	// longPollTimeout is how long a node may hold one request while it waits for a run to change.
@@ -167,7 +167,7 @@ func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.M
 	}
 
 	if stream := f.streams[m.Machine]; stream != nil {
-		if m.Back && run.Final() {
+		if m.Reconnected && run.Final() {
 			stream.cancel() // the run has finished without this machine
 		}
 		if m.Final() {
@@ -186,7 +186,7 @@ func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.M
 func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
 		m := &machines[i]
-		ended := m.Final() && !m.Back
+		ended := m.Final() && !m.Reconnected
 		if f.selected[m.Machine] && !ended {
 			return false
 		}
@@ -202,7 +202,7 @@ func (f *runFollower) shouldStream(run *api.Run, m *api.Machine) bool {
 	if f.hideOutput {
 		return false
 	}
-	if m.State == "started" || m.Stored > 0 { // Stored is the number of bytes of output
+	if m.State == "started" || m.OutputBytes > 0 { // Stored is the number of bytes of output
 		return true
 	}
 

@@ -103,7 +103,7 @@ func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStrea
 // result. With -o json or -o yaml, it ignores w and prints the chunks of output as the API returns them.
 func (f *runFollower) printOutput(ctx context.Context, machine string, follow bool, w *lineWriter) error {
 	if f.c.wantsJSONOrYAML() {
-		return f.cl.Pieces(ctx, f.runID, machine, follow, func(chunk json.RawMessage) error {
+		return f.cl.OutputPieces(ctx, f.runID, machine, follow, func(chunk json.RawMessage) error {
 			f.outMu.Lock()
 			defer f.outMu.Unlock()
 			return f.c.printRaw(chunk)
@@ -122,7 +122,7 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 	if f.raw { // copy the exact bytes, instead of decoding JSON chunks ("pieces")
 		err = f.cl.Output(ctx, f.runID, machine, offset, follow, w)
 	} else {
-		err = f.cl.PiecesFrom(ctx, f.runID, machine, offset, follow, func(chunk json.RawMessage) error {
+		err = f.cl.OutputPiecesFrom(ctx, f.runID, machine, offset, follow, func(chunk json.RawMessage) error {
 			return w.writeChunk(chunk, follow)
 		})
 	}

@@ -183,8 +183,8 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	n.UpdateTarget(1, 0, func(t *model.Target) {
 		t.State = model.Lost
 		t.Code = 253
-		t.Presumed = true
-		t.Back = true
+		t.Assumed = true
+		t.Reconnected = true
 	})
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {

@@ -84,7 +84,7 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 			"other runs were killed, could not start or had no machines: use --state " + api.StateUnsuccessful)
 	}
 	if !notes.NothingDeleted {
-		c.warnIfHistoryIncomplete(notes.HistoryFrom, notes.ShorterJobs)
+		c.warnIfHistoryIncomplete(notes.HistoryFrom, notes.ShorterHistoryJobs)
 	}
 }
 

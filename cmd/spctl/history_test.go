@@ -61,7 +61,7 @@ func testMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
 func TestRunsWarnsOfJobsWithShorterHistory(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("daily", nil)
-	n.AddJob("frequent", func(s *model.JobStatus) { s.Trimmed = true })
+	n.AddJob("frequent", func(s *model.JobStatus) { s.HistoryTrimmed = true })
 	n.AddRun("daily", n.Now().Add(-5*time.Hour), "db1")
 	n.AddRun("frequent", n.Now().Add(-time.Hour), "db1")
 	assertCommandPrints(t, n, "runs --since 3h", 0, "older runs may be missing for 1 job with")

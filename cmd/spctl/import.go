@@ -68,7 +68,7 @@ func (f *importFlags) existingJobNames() (names []string) {
 	}
 	if f.outputDir != "" {
 		existing := config.Load(f.outputDir)
-		names = existing.Refused
+		names = existing.InvalidJobs
 		for _, j := range existing.Jobs {
 			names = append(names, j.Name)
 		}
@@ -132,7 +132,7 @@ func encodeImportedJobs(dir string, jobs []crontab.Job) (files []config.File, _ 
 	}
 
 	existing, _ := config.ReadDir(dir) // their settings apply to the new jobs; their errors don't concern the import
-	for _, p := range config.Parse(append(existing, files...)).CheckAlone().Problems {
+	for _, p := range config.Parse(append(existing, files...)).CheckWithoutCluster().Diagnostics {
 		if p.Level == config.LevelError && jobsByFile[p.File] != nil {
 			return nil, model.Errorf(model.CodeConfig, "nothing was written, because of %s", p)
 		}

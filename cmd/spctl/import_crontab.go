@@ -52,8 +52,8 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	im.addToFlagSet(flags, "crontabs", "this directory, one file per crontab")
 	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (default: their machine's)")
 	flags.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
-	flags.BoolVar(&im.System, "system", false, "the crontabs have a user column, like /etc/crontab")
-	flags.BoolVar(&im.Personal, "personal", false, "the crontabs have no user column, like crontab -l")
+	flags.BoolVar(&im.HasUserColumn, "system", false, "the crontabs have a user column, like /etc/crontab")
+	flags.BoolVar(&im.LacksUserColumn, "personal", false, "the crontabs have no user column, like crontab -l")
 	flags.StringVar(&im.Cron, "cron", "",
 		"which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); "+
 			"by default, the one on their machine")
@@ -117,7 +117,7 @@ func (im *crontabImportOptions) readLocalFiles(ctx context.Context, args []strin
 	if err != nil {
 		return nil, err
 	}
-	im.Guess = local.host.Cron // assume that other machines have the same cron
+	im.FallbackCron = local.host.Cron // assume that other machines have the same cron
 
 	var sources []crontab.Source
 	for _, arg := range args {

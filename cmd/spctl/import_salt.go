@@ -99,15 +99,15 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 		return src, err
 	}
 	src = saltschedule.Source{
-		Name:     "schedule.list",
-		Zone:     im.zone,
-		Rendered: true, // the text is not a Jinja template
-		Listed:   true, // the text is the output of schedule.list
+		Name:           "schedule.list",
+		Zone:           im.zone,
+		Rendered:       true, // the text is not a Jinja template
+		IsScheduleList: true, // the text is the output of schedule.list
 	}
 
 	// Have each minion render a template that shows what schedule.list hides, and decode the responses into src.Hidden.
 	// Errors are ignored: if the details stay unknown, the import warns about that.
-	_, _ = im.runSalt(ctx, &src.Hidden, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
+	_, _ = im.runSalt(ctx, &src.UnlistedDetails, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
 		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.MinionDetailsTemplate)
 	if err := ctx.Err(); err != nil {
 		return src, fmt.Errorf("ask Salt: %w", err)

@@ -27,10 +27,10 @@ const (
 
 // jobCompatibility says whether a job behaves the same in this version as it did in the older Python Saltpeter.
 type jobCompatibility struct {
-	Name    string          `json:"name"`
-	Verdict string          `json:"verdict"` // one of the verdict constants
-	Why     []model.Problem `json:"why"`     // the problems behind the verdict
-	Next    []time.Time     `json:"next"`    // the job's next scheduled times
+	Name    string             `json:"name"`
+	Verdict string             `json:"verdict"` // one of the verdict constants
+	Why     []model.Diagnostic `json:"why"`     // the problems behind the verdict
+	Next    []time.Time        `json:"next"`    // the job's next scheduled times
 }
 
 func (c *cli) importSaltpeterCommand() *cobra.Command {
@@ -62,29 +62,29 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 // scheduler. It returns the jobs sorted by name. otherProblems holds the problems that don't belong to a job.
 func (c *cli) classifyJobCompatibility(
 	result *config.Result,
-) (jobs []jobCompatibility, otherProblems []model.Problem) {
+) (jobs []jobCompatibility, otherProblems []model.Diagnostic) {
 	// Begin with the best verdict for every job that could be loaded. The slices are not nil, so that JSON shows [].
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,
 			Verdict: verdictAsBefore,
-			Why:     []model.Problem{},
+			Why:     []model.Diagnostic{},
 			Next:    cronexpr.CompileCached(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
 		})
 	}
-	for _, name := range result.Refused {
+	for _, name := range result.InvalidJobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    name,
 			Verdict: verdictRefused,
-			Why:     []model.Problem{},
+			Why:     []model.Diagnostic{},
 			Next:    []time.Time{},
 		})
 	}
 	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
 
 	// Assign each problem to its job, which may change the verdict.
-	otherProblems = []model.Problem{}
-	for _, p := range slices.Concat(result.Problems, result.RunnerNotes) {
+	otherProblems = []model.Diagnostic{}
+	for _, p := range slices.Concat(result.Diagnostics, result.RunnerNotes) {
 		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return isProblemUnder(p, j.Name) })
 		if i < 0 {
 			otherProblems = append(otherProblems, p)
@@ -92,7 +92,7 @@ func (c *cli) classifyJobCompatibility(
 		}
 		jobs[i].Why = append(jobs[i].Why, p)
 		// Always marks a warning that applies to the Python Saltpeter too.
-		isDifference := (p.Level == config.LevelWarning && !p.Always) || slices.Contains(result.RunnerNotes, p)
+		isDifference := (p.Level == config.LevelWarning && !p.AlsoInPython) || slices.Contains(result.RunnerNotes, p)
 		if isDifference && jobs[i].Verdict == verdictAsBefore {
 			jobs[i].Verdict = verdictDifferent
 		}
@@ -100,7 +100,7 @@ func (c *cli) classifyJobCompatibility(
 	return jobs, otherProblems
 }
 
-func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []model.Problem) {
+func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []model.Diagnostic) {
 	colors := map[string]string{verdictAsBefore: term.Green, verdictDifferent: term.Yellow, verdictRefused: term.Red}
 	counts := map[string]int{}
 	var b strings.Builder

@@ -20,14 +20,14 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	if err != nil || status.Value.Config.Source == api.SourcePushed {
 		return nil
 	}
-	errs := slices.DeleteFunc(slices.Clone(status.Value.Config.Problems), func(p model.Problem) bool {
+	errs := slices.DeleteFunc(slices.Clone(status.Value.Config.Problems), func(p model.Diagnostic) bool {
 		return p.Level != config.LevelError
 	})
 	if status.Value.Config.Valid || len(errs) == 0 {
 		return nil
 	}
 
-	isAboutJob := func(p model.Problem) bool { return isProblemUnder(p, job) }
+	isAboutJob := func(p model.Diagnostic) bool { return isProblemUnder(p, job) }
 	problem := errs[0]
 	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
 		problem = errs[i]
@@ -49,7 +49,7 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 }
 
 // isProblemUnder reports whether p is about the given path or a key below it, such as "backup.retry" for "backup".
-func isProblemUnder(p model.Problem, path string) bool {
+func isProblemUnder(p model.Diagnostic, path string) bool {
 	return strings.HasPrefix(p.Path+".", path+".")
 }
 

@@ -26,7 +26,7 @@ func TestWhyQuotesWarningsAboutJob(t *testing.T) {
 	for _, name := range []string{"a", "b", "b.eu"} {
 		n.AddJob(name, nil)
 	}
-	n.SetStatus(func(s *summary.NodeStatus) { s.UnmergedProblems = files.Problems })
+	n.SetStatus(func(s *summary.NodeStatus) { s.UnmergedDiagnostics = files.Diagnostics })
 	for _, test := range []struct {
 		job, want string
 		code      int
@@ -47,7 +47,7 @@ func TestWhyAndStatusReportThatErrorsKeepMaintenanceOn(t *testing.T) {
 	const message = "maintenance from the files lasts until their errors are fixed"
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []model.Problem{
+		s.Diagnostics = []model.Diagnostic{
 			{File: "/etc/saltpeter", Path: "saltpeter_maintenance", Level: config.LevelWarning, Message: message},
 			{File: "x.yaml", Line: 1, Level: config.LevelError, Message: "is neither a job nor a section"},
 		}

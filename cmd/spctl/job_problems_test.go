@@ -115,7 +115,7 @@ func TestNotifyDistinguishesUpdatesFromNewFailures(t *testing.T) {
 		report model.ProblemReport
 	}{
 		{"failed", model.ProblemReport{}},
-		{"update", model.ProblemReport{Update: true}},
+		{"update", model.ProblemReport{HasOnlyEnded: true}},
 		{"unsteady", model.ProblemReport{Unsteady: true}},
 	} {
 		t.Run(test.want, func(t *testing.T) {

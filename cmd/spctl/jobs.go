@@ -97,7 +97,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	lastOK, duration := c.describeJobTrend(trend)
 	last := "-"
 	if j.LastRun != nil {
-		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).Text + " " + c.relativeTime(j.LastRun.Claimed)
+		last = j.LastRun.ID + " " + runResultCell(j.LastRun.WithStartCounts()).Text + " " +
+			c.relativeTime(j.LastRun.Claimed)
 		isLastOK := trend != nil && trend.LastOK != nil && trend.LastOK.ID == j.LastRun.ID
 		if c.stdoutTTY && isLastOK {
 			lastOK = ""
@@ -109,7 +110,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	heartbeat := ""
 	if j.HeartbeatURL != "" {
-		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
+		heartbeat = api.MaskURL(j.HeartbeatURL) + " after each success"
 	}
 
 	c.printFields([]field{{"Job", j.Name}})

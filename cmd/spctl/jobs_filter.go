@@ -46,7 +46,7 @@ func (c *cli) findJobs(
 			}
 		}
 		jobs = jobs.Where(func(j *api.Job) bool {
-			return foundByServer[j.Name] || api.JobHasText(j.Name, j.Description, text)
+			return foundByServer[j.Name] || api.JobMatchesSearch(j.Name, j.Description, text)
 		})
 		if len(jobs.Items) == 0 {
 			return jobs, newNoJobMatchesError(ctx, cl, cmd, f, searchAllFields)

@@ -13,9 +13,9 @@ import (
 
 func (c *cli) showJobs(jobs []api.Job) {
 	t := &term.Table{
-		Header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
-		WideColumns: 2, // the last two columns appear only with -o wide
-		Optional:    []string{"TOOK", "GROUP", "LAST"},
+		Header:          []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
+		WideColumns:     2, // the last two columns appear only with -o wide
+		OptionalColumns: []string{"TOOK", "GROUP", "LAST"},
 	}
 	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
 	if hasDescriptions {
@@ -51,12 +51,12 @@ func (c *cli) jobListRow(j *api.Job) []any {
 	if r := j.LastRun; r != nil {
 		last = c.relativeTime(r.Claimed)
 		elapsed = c.formatRunDuration(r)
-		result = runResultCell(r.AsStart())
+		result = runResultCell(r.WithStartCounts())
 	}
 	if len(j.Problems) == 0 && hasFailuresFromOlderRuns(j) {
 		result = term.Colored(result.Text+", still fails on "+joinFirstNames(j.FailsOn), term.Red)
 	}
-	if j.FailuresEnded && j.LastRun != nil && j.LastRun.ID == j.LastEnd.ID {
+	if j.FailuresEnded && j.LastRun != nil && j.LastRun.ID == j.DecidingRun.ID {
 		result = term.Colored(result.Text+", no longer failing", term.Plain)
 	}
 	if hasOlderUnfinishedRun(j) {
@@ -102,13 +102,13 @@ func isFailedRunOf(r *api.Run, failure *api.JobProblem) bool {
 // hasFailuresFromOlderRuns reports whether the job has an unresolved failure that its newest run doesn't show. A
 // failure on a machine stays unresolved until the job succeeds on that machine.
 func hasFailuresFromOlderRuns(j *api.Job) bool {
-	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
+	if len(j.FailsOn) == 0 || j.LastRun == nil || j.DecidingRun == nil {
 		return false
 	}
-	// LastEnd is the finished run that represents the job's result. It can be older than the newest run.
-	resultIsOlder := j.LastRun.ID != j.LastEnd.ID
+	// DecidingRun is the finished run that represents the job's result. It can be older than the newest run.
+	resultIsOlder := j.LastRun.ID != j.DecidingRun.ID
 	newestWasKilled := j.LastRun.State == model.RunKilled.String()
-	failsOnOtherMachines := len(j.FailsElsewhere) > 0 // machines that did not fail in LastEnd
+	failsOnOtherMachines := len(j.FailsElsewhere) > 0 // machines that did not fail in DecidingRun
 	return resultIsOlder || newestWasKilled || failsOnOtherMachines
 }
 

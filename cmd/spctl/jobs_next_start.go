@@ -19,7 +19,7 @@ func (c *cli) nextRunCell(j *api.Job) term.Cell {
 		return term.Colored("paused", term.Yellow)
 	case startsOnlyAfterOtherJobs(j):
 		return term.Colored(j.Schedule.Words, term.Plain) // the schedule in English
-	case j.Never: // the schedule has no future times
+	case j.NeverDue: // the schedule has no future times
 		return term.Colored("never", term.Yellow)
 	default:
 		return term.Colored(c.relativeTime(j.Next), term.Plain)
@@ -43,7 +43,7 @@ func isPaused(j *api.Job) bool { return j.Paused != nil && j.Paused.Active }
 
 // startsOnlyAfterOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
 func startsOnlyAfterOtherJobs(j *api.Job) bool {
-	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
+	return j.NeverDue && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 
 // isNextStartManual reports whether the job's next start comes from "spctl start --at" rather than from its schedule.

@@ -48,7 +48,7 @@ func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
 	}
 
 	// Stretches splits the data wherever bytes are missing.
-	for _, part := range api.Stretches(data, chunk.Offset, chunk.Gaps, isLastChunk) {
+	for _, part := range api.SplitAtGaps(data, chunk.Offset, chunk.Gaps, isLastChunk) {
 		if _, err := w.Write(part.Text); err != nil {
 			return err
 		}

@@ -164,7 +164,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 			return err
 		}
 		// If the run's entire output is gone, printOutputDropReason has already said so.
-		hasDroppedBytes := m.LeftOut > 0
+		hasDroppedBytes := m.OutputLeftOut > 0
 		if hasDroppedBytes && !run.OutputDropped && !c.wantsJSONOrYAML() {
 			c.printDroppedBytes(m)
 		}
@@ -179,11 +179,11 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 
 // printDroppedBytes prints how many bytes of a machine's output are missing.
 func (c *cli) printDroppedBytes(m *api.Machine) {
-	if m.Stored == 0 { // output_limit can't be the cause, because it always keeps the beginning
-		c.stderr("%s: %s of output are missing\n", term.Printable(m.Machine), formatSize(m.LeftOut))
+	if m.OutputBytes == 0 { // output_limit can't be the cause, because it always keeps the beginning
+		c.stderr("%s: %s of output are missing\n", term.Printable(m.Machine), formatSize(m.OutputLeftOut))
 		return
 	}
-	c.stderr("%s: %s of output were dropped (output_limit)\n", term.Printable(m.Machine), formatSize(m.LeftOut))
+	c.stderr("%s: %s of output were dropped (output_limit)\n", term.Printable(m.Machine), formatSize(m.OutputLeftOut))
 }
 
 // These are the reasons why a run's output is gone. Each completes the sentence "the output was ...".

@@ -47,7 +47,7 @@ func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string
 	var etag string // the version of the last response; the node holds each request until that changes
 	lastResponse := c.now()
 	for {
-		runs, newETag, err := cl.WaitNewest(ctx, job, etag, longPollTimeout)
+		runs, newETag, err := cl.WaitNewestRun(ctx, job, etag, longPollTimeout)
 		if err == nil {
 			if len(runs.Value.Items) > 0 {
 				return &runs.Value.Items[0], nil
@@ -71,7 +71,7 @@ func (c *cli) selectRunWithFailures(
 	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
 ) (*api.Run, error) {
 	var failureStates []string
-	for _, state := range api.MachineWords() {
+	for _, state := range api.TargetStateNames() {
 		if isFailedState(state) {
 			failureStates = append(failureStates, state)
 		}

@@ -40,7 +40,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 
 		fleet, err := cl.Fleet(ctx) // printList checks err
 		if len(args) == 1 {
-			fleet = fleet.Where(func(m *api.FleetMachine) bool { return api.HasText(m.Machine, args[0]) })
+			fleet = fleet.Where(func(m *api.FleetMachine) bool { return api.NameMatchesSearch(m.Machine, args[0]) })
 		}
 		return printList(c, fleet, err, "no machines", c.showFleet)
 	})
@@ -89,24 +89,24 @@ func (c *cli) rankFailingMachines(
 
 func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	t := &term.Table{
-		Header:      []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
-		WideColumns: 1,
-		NameColumn:  1,
-		Optional:    []string{"RANK"},
+		Header:          []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
+		WideColumns:     1,
+		NameColumn:      1,
+		OptionalColumns: []string{"RANK"},
 	}
 	for _, m := range r.Machines {
 		// List the jobs in which the machine failed alone, that is, while nearly all other machines succeeded.
 		// They come first in m.Jobs.
 		const maxNamedJobs = 3
 		jobs := ""
-		named := min(m.AloneJobCount, len(m.Jobs), maxNamedJobs)
+		named := min(m.FailedAloneJobCount, len(m.Jobs), maxNamedJobs)
 		for _, j := range m.Jobs[:named] {
-			jobs = term.JoinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
+			jobs = term.JoinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.FailedAlone))
 		}
-		if m.AloneJobCount > named {
-			jobs += " and " + units.FormatCount(m.AloneJobCount-named, "other job")
+		if m.FailedAloneJobCount > named {
+			jobs += " and " + units.FormatCount(m.FailedAloneJobCount-named, "other job")
 		}
-		t.AddRow(m.Rank, m.Machine, m.Alone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
+		t.AddRow(m.Rank, m.Machine, m.FailedAlone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
 	}
 
 	if r.Total == 0 {
@@ -128,7 +128,7 @@ func (c *cli) showFleet(machines []api.FleetMachine) {
 		Header:          []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"},
 		WideColumns:     2,
 		EndsWithRemarks: true,
-		Optional:        []string{"LAST RUN"},
+		OptionalColumns: []string{"LAST RUN"},
 	}
 	for _, m := range machines {
 		state := machineStateCell(&api.Machine{State: m.State})
@@ -139,7 +139,8 @@ func (c *cli) showFleet(machines []api.FleetMachine) {
 		if m.Rebooting != nil {
 			note = term.JoinNonEmpty(" · ", "rebooting "+c.rebootingNote(m.Rebooting), note)
 		}
-		t.AddRow(m.Machine, c.relativeTime(m.Heard), m.Run, state, term.Colored(note, term.Yellow), m.Host, m.Wrapper)
+		t.AddRow(m.Machine, c.relativeTime(m.LastContact), m.Run, state, term.Colored(note, term.Yellow), m.Host,
+			m.Wrapper)
 	}
 	c.printTable(t)
 }

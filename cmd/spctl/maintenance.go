@@ -55,7 +55,7 @@ func (c *cli) showMaintenanceWindows(windows []api.Window) {
 		Header:          []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"},
 		NameColumn:      1,
 		EndsWithRemarks: true,
-		Optional:        []string{"SINCE", "BY"},
+		OptionalColumns: []string{"SINCE", "BY"},
 	}
 	for i := range windows {
 		w := &windows[i]

@@ -65,8 +65,8 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 }
 
 // parseMaintenancePlan returns the start, end and reason of a maintenance window from its flags.
-func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
-	plan := client.Plan{Reason: f.reason}
+func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.MaintenancePlan, error) {
+	plan := client.MaintenancePlan{Reason: f.reason}
 	duration, err := parseDurationFlag("--for", f.duration)
 	if err != nil {
 		return plan, err
@@ -115,7 +115,7 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 
 // beginMaintenance creates the maintenance window and prints its effects. scope is "all", "group", "job" or "machine",
 // and name selects what it covers within that scope. yes skips the confirmation.
-func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
+func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan client.MaintenancePlan, yes bool) error {
 	if scope == "all" && !yes {
 		if err := c.confirm(cmd.Context(), "Keep all jobs from starting?"); err != nil {
 			return err

@@ -100,11 +100,11 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 
 	c.stdout("\n")
 	t := &term.Table{
-		Header:     []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"},
-		NameColumn: term.NoNameColumn,
-		Optional:   []string{"RUN"},
+		Header:          []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"},
+		NameColumn:      term.NoNameColumn,
+		OptionalColumns: []string{"RUN"},
 	}
-	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
+	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotDeliveredTo) > 0 })
 	if hasUndelivered {
 		t.Header = append(t.Header, "NOT SENT TO")
 	}
@@ -112,11 +112,11 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 	for i := range recent {
 		n := &recent[i]
 		jobOrText := cmp.Or(n.Job, n.Text)
-		sentTo := strings.Join(n.Told(), ", ")
+		sentTo := strings.Join(n.DeliveredTo(), ", ")
 		waitsFor := term.Colored(strings.Join(n.Waiting, ", "), term.Yellow)
 		cells := []any{c.relativeTime(n.Time), notificationKindCell(n), jobOrText, n.Run, sentTo, waitsFor}
 		if hasUndelivered {
-			cells = append(cells, term.Colored(strings.Join(n.NotTold, ", "), term.Red))
+			cells = append(cells, term.Colored(strings.Join(n.NotDeliveredTo, ", "), term.Red))
 		}
 		t.AddRow(cells...)
 	}
@@ -126,8 +126,8 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 // notificationKindCell returns a table cell that says what a notification is about.
 func notificationKindCell(n *api.Notification) term.Cell {
 	switch {
-	case n.Over: // an alert has ended
-		return term.Colored(n.OverText(), term.Green)
+	case n.Resolved: // an alert has ended
+		return term.Colored(n.ResolvedText(), term.Green)
 	case n.UpdateText() != "":
 		return term.Colored(n.UpdateText(), term.Yellow)
 	case n.Kind == "output": // a job's output, which is not a problem

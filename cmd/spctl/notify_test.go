@@ -22,14 +22,14 @@ func newNotifyingNode() *apitest.Node {
 	})
 	n.SetReaders(
 		model.FeedReader{
-			Name:    model.ReaderOfChannel("chat"),
-			Next:    5,
-			Problem: "hooks.slack.com does not answer: EOF",
-			Since:   at(time.Hour),
-			Refused: 2,
-			Refusal: "not delivered within a day",
-			NotTold: "3 4 ",
-			Dropped: 1,
+			Name:          model.ReaderOfChannel("chat"),
+			Next:          5,
+			StallReason:   "hooks.slack.com does not answer: EOF",
+			StalledMillis: at(time.Hour),
+			Refused:       2,
+			Refusal:       "not delivered within a day",
+			RefusedSeqs:   "3 4 ",
+			Dropped:       1,
 		},
 		model.FeedReader{Name: model.ReaderOfChannel("ops"), Next: 30},
 	)
@@ -94,7 +94,8 @@ func TestNotifyScreens(t *testing.T) {
 	failing := newNotifyingNode()
 	failing.SetReaders(
 		model.FeedReader{
-			Name: model.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+			Name: model.ReaderOfChannel("chat"), Next: 5, StallReason: "hooks.slack.com does not answer: EOF",
+			StalledMillis: 1,
 		},
 		model.FeedReader{
 			Name:          model.ReaderOfChannel("ops"),
@@ -110,7 +111,8 @@ func TestNotifyScreens(t *testing.T) {
 	}
 	failing.SetReaders(
 		model.FeedReader{
-			Name: model.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+			Name: model.ReaderOfChannel("chat"), Next: 5, StallReason: "hooks.slack.com does not answer: EOF",
+			StalledMillis: 1,
 		},
 		model.FeedReader{
 			Name:          model.ReaderOfChannel("ops"),
@@ -137,7 +139,7 @@ func TestNotifyListsOutputAndDroppedStarts(t *testing.T) {
 	n := newNotifyingNode()
 	n.SetReaders(
 		model.FeedReader{Name: model.ReaderOfChannel("ops"), Next: 30},
-		model.FeedReader{Name: model.OutputReaderOfChannel("ops"), Next: 3, Problem: "too slow"},
+		model.FeedReader{Name: model.OutputReaderOfChannel("ops"), Next: 3, StallReason: "too slow"},
 	)
 	ops := []string{"ops"}
 	n.SetAlerts(nil,

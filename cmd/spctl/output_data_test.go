@@ -216,7 +216,7 @@ func startRealNode(t *testing.T, dir, jobs string) *realNode {
 		t.Fatal(err)
 	}
 	halfFullDisk := func() (free, total uint64) { return 50 << 30, 100 << 30 }
-	node, err := app.New(app.Options{Node: settings, Seams: app.Hooks{Room: halfFullDisk}})
+	node, err := app.New(app.Options{Node: settings, Hooks: app.Hooks{DiskSpace: halfFullDisk}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			resp, err := cl.Pause(ctx, job, client.Span{For: duration, Reason: reason})
+			resp, err := cl.Pause(ctx, job, client.WindowOptions{For: duration, Reason: reason})
 			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(p *api.Pause) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: %s\n",
 					term.Printable(job), c.maintenancePeriodText(&p.Window), commandHint("jobs resume", job))

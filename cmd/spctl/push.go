@@ -66,7 +66,7 @@ func (c *cli) configPushCommand() *cobra.Command {
 // and can confirm removals.
 func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	files, readProblems := config.ReadDir(opts.dir)
-	if slices.ContainsFunc(readProblems, func(p model.Problem) bool { return p.Level == config.LevelError }) {
+	if slices.ContainsFunc(readProblems, func(p model.Diagnostic) bool { return p.Level == config.LevelError }) {
 		return c.showInvalidConfig(opts.dir, &api.ConfigPushed{Problems: readProblems})
 	}
 
@@ -139,7 +139,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 // rejectIgnored makes the preview invalid if a part of the files would be ignored.
 func rejectIgnored(preview *api.ConfigPushed) {
 	for i, p := range preview.Problems {
-		if p.Ignored {
+		if p.HasNoEffect {
 			preview.Problems[i].Level = config.LevelError
 			preview.Valid = false
 			preview.Changes = nil

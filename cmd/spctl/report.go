@@ -207,14 +207,14 @@ func (p *periodReport) fetchNonOKRuns(
 
 	// The response also says when the history begins. That matters only if it is after the start of the period.
 	since, _ := p.period()
-	p.Shorter = counts.Shorter
+	p.Shorter = counts.ShorterHistories
 	maps.DeleteFunc(p.Shorter, func(_ string, from api.Time) bool { return from <= since })
 	p.NothingDeleted = counts.NothingDeleted
 	if counts.HistoryFrom > since {
 		p.HistoryFrom = counts.HistoryFrom
 	}
 
-	otherStates := slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState })
+	otherStates := slices.DeleteFunc(api.RunStateNames(), func(state string) bool { return state == okState })
 	nonOKQuery := maps.Clone(query)
 	nonOKQuery.Set("state", strings.Join(otherStates, ","))
 	return cl.Runs(ctx, nonOKQuery, allListItems)

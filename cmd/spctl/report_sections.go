@@ -48,7 +48,7 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 		NameColumn:      term.NoNameColumn,
 		Header:          []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
 		EndsWithRemarks: true,
-		Optional:        []string{"FIRST"},
+		OptionalColumns: []string{"FIRST"},
 	}
 	shown := groups
 	var omitted []api.FailedRunGroup
@@ -58,7 +58,7 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	for i := range shown {
 		g := &shown[i]
 		t.AddRow(g.Job, jobStateCell(g.JobState), g.Count, c.formatMinute(g.First), c.formatMinute(g.Last),
-			formatRunResult(g.Newest.AsStart()), c.describeFailureGroup(g))
+			formatRunResult(g.Newest.WithStartCounts()), c.describeFailureGroup(g))
 	}
 	c.printTable(t)
 	if len(omitted) > 0 {

@@ -24,7 +24,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	t := &term.Table{
 		Header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
 		EndsWithRemarks: true,
-		Optional:        []string{"FIRST"},
+		OptionalColumns: []string{"FIRST"},
 	}
 	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail

@@ -30,7 +30,7 @@ func (c *cli) showResources(all []api.ResourceUse) {
 	for i := range all {
 		r := &all[i]
 		t.Names = append(t.Names, r.Name)
-		slots := r.Most
+		slots := r.Slots
 		used := fmt.Sprintf("%d of %d", r.Used, slots)
 		if r.PerMachine {
 			used = fmt.Sprintf("%d, %d per machine", r.Used, slots)

@@ -38,7 +38,7 @@ func (c *cli) configReloadCommand() *cobra.Command {
 // exitInvalidConfig.
 func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloaded], err error) error {
 	err = printResponse(c, resp, err, func(reloaded *api.Reloaded) {
-		problems := config.Format(reloaded.Problems)
+		problems := config.FormatDiagnostics(reloaded.Problems)
 		leader := term.Printable(reloaded.Node)
 		jobs := units.FormatCount(reloaded.Jobs, "job")
 		since := c.formatTime(reloaded.Since)
@@ -50,7 +50,7 @@ func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloa
 				problems, leader, reloaded.Revision, jobs, since)
 		}
 
-		if reloaded.Here != nil { // the responding node's own files differ from the active ones
+		if reloaded.LocalFiles != nil { // the responding node's own files differ from the active ones
 			c.stderr("%s\n", c.colorize(term.Yellow, "! "+term.Printable(localFilesWarning(reloaded))))
 		}
 		c.warnAboutOutdatedRuns(ctx, anyJob)
@@ -61,7 +61,7 @@ func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloa
 // localFilesWarning returns a warning that the configuration files on the responding node differ from the active
 // configuration.
 func localFilesWarning(reloaded *api.Reloaded) string {
-	local := reloaded.Here
+	local := reloaded.LocalFiles
 	if !local.Valid {
 		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check",
 			local.Node)
@@ -92,7 +92,7 @@ func (c *cli) configHistoryCommand() *cobra.Command {
 }
 
 func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) error {
-	list, err := cl.History(ctx, limit)
+	list, err := cl.Revisions(ctx, limit)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 	t := &term.Table{
 		Header:          []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED", "CHANGES"},
 		EndsWithRemarks: true,
-		Optional:        []string{"REMOVED", "CHANGED", "ADDED"},
+		OptionalColumns: []string{"REMOVED", "CHANGED", "ADDED"},
 	}
 	for _, r := range list.Items {
 		from := r.Node

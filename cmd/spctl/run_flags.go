@@ -19,8 +19,8 @@ type runFilterFlags struct {
 // addRunFilterFlags adds the flags that filter runs, such as --since and --job, to cmd.
 func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags := cmd.Flags()
-	states := append(api.RunWords(), "unfinished", api.StateUnsuccessful)
-	outcomes := append(api.MachineWords(), "unfinished")
+	states := append(api.RunStateNames(), "unfinished", api.StateUnsuccessful)
+	outcomes := append(api.TargetStateNames(), "unfinished")
 	flags.StringVar(&f.since, "since", "", "only runs that started since: 2h, 22:00, yesterday 18:00, 2026-12-24")
 	flags.StringVar(&f.until, "until", "", "only runs that started before this time")
 	flags.StringVar(&f.job, "job", "", "only runs of these jobs, comma-separated; patterns such as backup-* work")
@@ -31,14 +31,14 @@ func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags.StringVar(&f.outcome, "outcome", "",
 		"only runs in which a machine (one of -m, if given) has one of these states, such as failed,lost")
 	flags.StringVar(&f.cause, "cause", "",
-		"only runs with these causes, comma-separated: "+strings.Join(api.CauseWords(), ", "))
+		"only runs with these causes, comma-separated: "+strings.Join(api.CauseNames(), ", "))
 	flags.StringVar(&f.person, "person", "", "only runs that this person started or killed")
 	c.registerFlagCompletion(cmd, "machine", machineNames)
 	c.registerFlagCompletion(cmd, "group", groupNames)
 	c.registerFlagCompletion(cmd, "job", allJobNames)
 	c.registerFlagCompletion(cmd, "state", fixedCompleter(states...))
 	c.registerFlagCompletion(cmd, "outcome", fixedCompleter(outcomes...))
-	c.registerFlagCompletion(cmd, "cause", fixedCompleter(api.CauseWords()...))
+	c.registerFlagCompletion(cmd, "cause", fixedCompleter(api.CauseNames()...))
 }
 
 // runFilterQuery builds an API query from the flags that filter runs.

@@ -86,7 +86,7 @@ func (c *cli) runsTable(runs []api.Run) *term.Table {
 		},
 		WideColumns:     5, // GROUP and the columns after it appear only with -o wide
 		EndsWithRemarks: true,
-		Optional:        []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
+		OptionalColumns: []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
 	}
 	for i := range runs {
 		r := &runs[i]
@@ -100,7 +100,7 @@ func (c *cli) runsTable(runs []api.Run) *term.Table {
 func (c *cli) addMachineColumns(t *term.Table, runs []api.Run) {
 	column := len(t.Header) - t.WideColumns // after NOTE
 	t.Header = slices.Insert(t.Header, column, "THIS MACHINE", "CODE", "TOOK HERE")
-	t.Optional = append(t.Optional, "NOTE", "TOOK HERE")
+	t.OptionalColumns = append(t.OptionalColumns, "NOTE", "TOOK HERE")
 	t.EndsWithRemarks = false
 
 	for i := range runs {

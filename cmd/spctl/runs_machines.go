@@ -36,12 +36,12 @@ func (c *cli) showMachines(machines []api.Machine) {
 		},
 		WideColumns:     4, // the last four are shown only with -o wide
 		EndsWithRemarks: true,
-		Optional:        []string{"OUTPUT", "STARTED"},
+		OptionalColumns: []string{"OUTPUT", "STARTED"},
 	}
 	for i := range machines {
 		m := &machines[i]
 		t.AddRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
-			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored),
+			c.formatElapsed(m.Started, m.Ended), formatSize(m.OutputBytes),
 			term.JoinNonEmpty(" · ", c.rebootingNote(m.Rebooting), machineNotes(m)),
 			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
 	}
@@ -75,14 +75,14 @@ func machineNotes(m *api.Machine) string {
 		}
 	}
 	add(m.Rebooted, "rebooted")
-	add(m.Presumed, "assumed")
+	add(m.Assumed, "assumed")
 	add(m.Replaced, "replaces an assumed result")
-	add(m.Back, "came back, still running")
-	add(m.TwoHosts, "two hosts use this id")
+	add(m.Reconnected, "came back, still running")
+	add(m.DuplicateMinionID, "two hosts use this id")
 	add(m.Killing && !m.Final(), "being killed")
 	signal := machineSignalText(m)
 	add(signal != "", signal)
-	add(m.LeftOut > 0, formatSize(m.LeftOut)+" of output dropped")
+	add(m.OutputLeftOut > 0, formatSize(m.OutputLeftOut)+" of output dropped")
 	add(m.Text != "", m.Text)
 	return strings.Join(parts, " · ")
 }

@@ -50,7 +50,7 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 	err = c.withRunHint(ctx, cl, id, err)
 	return printResponse(c, resp, err, func(r *api.Run) {
 		c.printNameOr(r.ID, func() {
-			detail, err := cl.RunGroups(ctx, r.ID)
+			detail, err := cl.RunDetail(ctx, r.ID)
 			if err != nil {
 				c.printNotices("some details are missing: " + err.Error())
 			}
@@ -66,7 +66,7 @@ func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 		planned = c.formatTime(r.Planned)
 	}
 	reconnected := ""
-	if numReconnected := r.Back; numReconnected > 0 {
+	if numReconnected := r.ReconnectedMachines; numReconnected > 0 {
 		reconnected = units.FormatCount(numReconnected, "machine") + " assumed lost, still running the command"
 	}
 	scheduled, claimed := c.formatTime(r.Scheduled), c.formatTime(r.Claimed)

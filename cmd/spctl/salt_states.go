@@ -93,11 +93,11 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 		WideColumns:     2, // the last two appear only with -o wide
 		NameColumn:      term.NoNameColumn,
 		EndsWithRemarks: true,
-		Optional:        []string{"RUNS"},
+		OptionalColumns: []string{"RUNS"},
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
-		if s.Result != api.StateError { // an error has no ID
+		if s.Result != api.SaltStateError { // an error has no ID
 			t.Names = append(t.Names, s.ID)
 		}
 		t.AddRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
@@ -146,9 +146,9 @@ func (c *cli) reportOmittedSaltStates(all *api.SaltStates, advice string) {
 
 func saltStateResultCell(s *api.SaltState) term.Cell {
 	switch s.Result {
-	case api.StateChanged:
+	case api.SaltStateChanged:
 		return term.Cell{Text: s.Result}
-	case api.StateWouldChange:
+	case api.SaltStateWouldChange:
 		return term.Cell{Text: s.Result, Color: term.Yellow}
 	default:
 		return term.Cell{Text: s.Result, Color: term.Red}

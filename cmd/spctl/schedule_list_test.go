@@ -10,7 +10,7 @@ import (
 
 func TestScreensShowAllEntriesOfSchedule(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("sync", func(s *model.JobStatus) { s.Job.Schedule.More = "0 17 11 * * * *" })
+	n.AddJob("sync", func(s *model.JobStatus) { s.Job.Schedule.ExtraEntries = "0 17 11 * * * *" })
 	addr := serve(t, n)
 
 	for line, want := range map[string]string{

@@ -142,7 +142,7 @@ func (c *cli) reportSearchOutcome(
 	}
 	c.printMissingOutput(end.Missing)
 	if (f.since != "" || !found) && !end.NothingDeleted {
-		c.warnIfHistoryIncomplete(end.HistoryFrom, end.ShorterJobs)
+		c.warnIfHistoryIncomplete(end.HistoryFrom, end.ShorterHistoryJobs)
 	}
 
 	switch {

@@ -151,9 +151,9 @@ func (c *cli) compareStarts(
 		Last:    api.TimeOf(pythonLog.Last),
 	}
 	compareOpts := shadow.Options{
-		Until:     c.now().Add(-time.Minute), // newer starts may not be logged yet
-		Begin:     pythonLog.First,
-		End:       pythonLog.Last.Add(-5 * time.Second), // a start that was due just before the log ends may be absent
+		LastTick:  c.now().Add(-time.Minute), // newer starts may not be logged yet
+		LogStart:  pythonLog.First,
+		LogEnd:    pythonLog.Last.Add(-5 * time.Second), // a start that was due just before the log ends may be absent
 		LateAfter: opts.lateThreshold,
 	}
 

@@ -124,7 +124,8 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	if err != nil {
 		return nil
 	}
-	schedule, err := cronexpr.ParseList(expressionsOf(s), cronexpr.Options{Location: loc, Or: s.DayMatch == "or"})
+	schedule, err := cronexpr.ParseList(expressionsOf(s),
+		cronexpr.Options{Location: loc, DayMatchOr: s.DayMatch == "or"})
 	if err != nil {
 		return nil
 	}

@@ -23,7 +23,7 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	for i := range comparison.Jobs {
 		skipped += comparison.Jobs[i].Skipped
 		for _, f := range comparison.Jobs[i].Findings {
-			startsByProblem[f.What] += f.Times
+			startsByProblem[f.Kind] += f.Count
 		}
 	}
 
@@ -73,9 +73,9 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 		if d := j.result.MaxDelay(); d > 0 {
 			maxDelay = formatRoughDuration(d)
 		}
-		missed := j.result.CountProblem(shadow.Missed)
-		late := j.result.CountProblem(shadow.Late)
-		duplicated := j.result.CountProblem(shadow.Duplicate)
+		missed := j.result.CountKind(shadow.Missed)
+		late := j.result.CountKind(shadow.Late)
+		duplicated := j.result.CountKind(shadow.Duplicate)
 		jobs.AddRow(j.Job, j.Due, j.Made, j.Skipped, missed, late, maxDelay, duplicated)
 	}
 	if len(all) == 0 {
@@ -96,11 +96,11 @@ func (c *cli) showNewestFindings(all []shadow.Finding) {
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
 	findings := &term.Table{Header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}, NameColumn: term.NoNameColumn}
 	for _, f := range all[:min(len(all), maxFindingsShown)] {
-		description := f.What
-		if maxDelaySeconds := f.Late; maxDelaySeconds > 0 {
+		description := f.Kind
+		if maxDelaySeconds := f.MaxDelaySeconds; maxDelaySeconds > 0 {
 			description += " by up to " + formatRoughDuration(time.Duration(maxDelaySeconds*float64(time.Second)))
 		}
-		findings.AddRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
+		findings.AddRow(f.Job, description, fmt.Sprint(f.Count), c.formatShortTime(api.TimeOf(f.First)),
 			c.formatShortTime(api.TimeOf(f.Last)))
 	}
 

@@ -17,7 +17,7 @@ import (
 // minutes, and it has taken over one of them.
 func newShadowNode() *apitest.Node {
 	n := apitest.New()
-	n.Configure(func(s *model.Settings) { s.Shadow, s.TakenOver = true, []string{"db"} })
+	n.Configure(func(s *model.Settings) { s.Shadow, s.TakenOverGroups = true, []string{"db"} })
 	everyTenMinutes := func(s *model.JobStatus) {
 		s.Job.Schedule.Min = "*/10"
 		s.Job.Schedule.Hour = "*"

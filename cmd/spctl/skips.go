@@ -92,7 +92,7 @@ func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
 	t := &term.Table{
 		Header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
 		EndsWithRemarks: true,
-		Optional:        []string{"FIRST"},
+		OptionalColumns: []string{"FIRST"},
 	}
 	for i := range skips {
 		s := &skips[i]

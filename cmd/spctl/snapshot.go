@@ -75,7 +75,8 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 	}
 	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n",
 		term.Printable(metadata.Cluster), metadata.Epoch,
-		c.formatTime(api.Time(metadata.Created)), term.Printable(metadata.Node), term.Printable(metadata.Program))
+		c.formatTime(api.Time(metadata.Created)), term.Printable(metadata.Node),
+		term.Printable(metadata.ProgramVersion))
 	c.printBackupSummary("Holds    ", checked) // padded to align with the lines above
 	return nil
 }
@@ -83,8 +84,8 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 // printBackupSummary prints prefix, followed by a summary of a backup on the same line.
 func (c *cli) printBackupSummary(prefix string, b verifiedBackup) {
 	output := "without output"
-	if b.about.Output {
-		output = "output " + formatSize(b.totals.Output)
+	if b.about.WithOutput {
+		output = "output " + formatSize(b.totals.OutputBytes)
 	}
 	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n",
 		term.Printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,

@@ -105,7 +105,7 @@ func (c *cli) showRestoreProgress(ctx context.Context, cl *client.Client, parts 
 // showRestorePlan prints what restoring a backup would do. plan is the result of a dry run.
 func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
-	currentIndex := plan.Before // the cluster's Raft log index
+	currentIndex := plan.IndexBefore // the cluster's Raft log index
 	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n",
 		term.Printable(plan.Cluster),
 		currentIndex, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
@@ -125,7 +125,7 @@ func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 }
 
 func (c *cli) showRestoreResult(r *api.Restored) {
-	restoredNodes := r.Reached
+	restoredNodes := r.MembersApplied
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
 		"Check, then: spctl maintenance off --all\n", restoredNodes, r.Members, r.Epoch, r.Index)
 	if r.Backup.Cluster != r.Cluster {

@@ -85,7 +85,7 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
-		if differingNodes := reloaded.Others; len(differingNodes) > 0 {
+		if differingNodes := reloaded.DifferingNodes; len(differingNodes) > 0 {
 			others := strings.Join(differingNodes, ", ")
 			warning := term.Printable(others) + ": files differ from those of " + term.Printable(reloaded.Node)
 			c.stderrUnlessQuiet("%s\n", c.colorize(term.Yellow, "! "+warning))
@@ -114,7 +114,7 @@ func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid
 		if invalid {
 			text += fmt.Sprintf(": the files of the leader, %s, have errors", term.Printable(reloaded.Node))
 		}
-		c.stdout("%s%s\n", config.Format(reloaded.Problems), text)
+		c.stdout("%s%s\n", config.FormatDiagnostics(reloaded.Problems), text)
 	})
 	succeeded := !invalid
 	return errorOrExitCode(err, succeeded, exitInvalidConfig)

@@ -58,7 +58,7 @@ func serve(t *testing.T, n *apitest.Node) string {
 }
 
 // authWarningLine is the last line on standard error when authentication is off.
-const authWarningLine = "! " + api.Banner + "\n"
+const authWarningLine = "! " + api.AuthOffBanner + "\n"
 
 // runSpctl runs a command line against addr. It strips the authentication warning, which TestAuthWarning covers.
 func runSpctl(
@@ -374,7 +374,7 @@ func TestExitCodes(t *testing.T) {
 					got, out, errs, exit)
 			}
 			got, out, errs = runSpctl(t.Context(), n, addr, nil, "config", "reload", "-o", "json")
-			var p api.Problem
+			var p api.ErrorBody
 			if err := json.Unmarshal([]byte(errs), &p); err != nil || got != exit || out != "" || p.Code != code ||
 				p.Hint != "mend it" {
 				t.Errorf("json: exit %d, stdout %q, stderr %q (%v); want the code and hint on stderr",
@@ -457,8 +457,8 @@ func TestCommandsWithoutLeader(t *testing.T) {
 				s.Leader = ""
 				s.Members[0].Leader = false
 				s.Members = append(s.Members,
-					api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone"},
-					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"},
+					api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, GossipState: "gone"},
+					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, GossipState: "alive"},
 					api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
 			n.InjectError(model.Errorf(model.CodeNoLeader, "no leader answered in time"))
@@ -486,8 +486,8 @@ func TestStatusOfJoiningNode(t *testing.T) {
 		s.Role = "follower"
 		s.Leader = ""
 		s.Members = nil
-		s.Forming = "waiting to be admitted"
-		s.Launcher = "no Salt connection"
+		s.NotMemberReason = "waiting to be admitted"
+		s.LauncherFault = "no Salt connection"
 	})
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	apitest.AssertGolden(t, "status-waiting.golden", transcript(code, out, errs, []string{"status"}))
@@ -514,9 +514,9 @@ func TestJobsUnderMaintenance(t *testing.T) {
 func TestStatusLimitsMachineWindows(t *testing.T) {
 	n := apitest.New()
 	for i := range 10_000 {
-		n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: fmt.Sprintf("web%d", i), File: true})
+		n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: fmt.Sprintf("web%d", i), FromFiles: true})
 	}
-	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "backup", File: true})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "backup", FromFiles: true})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") ||
 		!strings.Contains(out, "\n! maintenance of 9995 more machines: see spctl maintenance\n") {
@@ -542,7 +542,7 @@ func TestMaintenanceOff(t *testing.T) {
 func TestReloadWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []model.Problem{
+		s.Diagnostics = []model.Diagnostic{
 			{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"},
 			{File: "b.yaml", Level: "error", Message: "neither"},
 		}
@@ -559,7 +559,7 @@ func TestReloadWithInvalidFiles(t *testing.T) {
 func TestStatusLimitsProblems(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = slices.Repeat([]model.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
+		s.Diagnostics = slices.Repeat([]model.Diagnostic{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
 	})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") ||

@@ -66,11 +66,11 @@ func (c *cli) startCommand() *cobra.Command {
 func (c *cli) parseStartRequest(
 	cmd *cobra.Command, args []string, f *startFlags,
 ) (req client.Start, at *time.Time, err error) {
-	req = client.Start{Job: args[0], Note: f.note, Key: f.idempotencyKey}
+	req = client.Start{Job: args[0], Note: f.note, IdempotencyKey: f.idempotencyKey}
 	if req.Machines, err = parseMachineNames(f.machines); err != nil {
 		return req, nil, err
 	}
-	if req.Key == "" && cmd.Flags().Changed("idempotency-key") {
+	if req.IdempotencyKey == "" && cmd.Flags().Changed("idempotency-key") {
 		return req, nil, usageErrorf("--idempotency-key is empty")
 	}
 	if req.Parameters, err = parseJobParameters(args[1:]); err != nil {
@@ -124,15 +124,15 @@ func (c *cli) startJob(ctx context.Context, req client.Start, at *time.Time, f *
 		}
 	}
 
-	if req.FailedOf != "" {
-		// FailedOf names the run to repeat, and the node selects its failed machines itself. Machines and Parent were
-		// only needed for the confirmation.
+	if req.RerunFailedOf != "" {
+		// RerunFailedOf names the run to repeat, and the node selects its failed machines itself. Machines and Parent
+		// were only needed for the confirmation.
 		req.Machines = nil
 		req.Parent = ""
 	}
-	if req.Key == "" {
+	if req.IdempotencyKey == "" {
 		// An idempotency key makes the request safe to repeat if the response is lost.
-		req.Key = "spctl-" + rand.Text()
+		req.IdempotencyKey = "spctl-" + rand.Text()
 	}
 
 	if at == nil {
@@ -178,11 +178,11 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 // idempotentStartCommandLine returns an spctl command line that sends req again. It includes req's idempotency key, so
 // the job can't start twice.
 func idempotentStartCommandLine(req client.Start, extraOptions ...string) string {
-	options := []string{"--idempotency-key", req.Key}
+	options := []string{"--idempotency-key", req.IdempotencyKey}
 	if len(req.Machines) > 0 && req.Parent == "" {
 		options = append(options, "-m", strings.Join(req.Machines, ","))
 	}
-	if parent := cmp.Or(req.FailedOf, req.Parent); parent != "" {
+	if parent := cmp.Or(req.RerunFailedOf, req.Parent); parent != "" {
 		options = append(options, "--failed-of", parent)
 	}
 	if req.Note != "" {

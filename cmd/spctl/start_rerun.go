@@ -87,7 +87,7 @@ func (c *cli) selectMachinesFailedInRun(
 	req.Parent = run.ID
 
 	// The node selects the machines. The names are only for the confirmation.
-	detail, _ := cl.RunGroups(ctx, run.ID)
+	detail, _ := cl.RunDetail(ctx, run.ID)
 	check := cmp.Or(detail.Value.Rerun, &api.RerunCheck{})
 	req.Machines = check.Names
 	if len(check.Names) == 0 || len(check.Names) < check.Machines {
@@ -97,7 +97,7 @@ func (c *cli) selectMachinesFailedInRun(
 	}
 	hasCatchUp := detail.Value.Run.CatchUpStatus != nil || run.Cause == model.CauseCatchUp
 	if len(check.Names) > 0 || hasCatchUp { // otherwise more machines may fail after the confirmation
-		req.FailedOf = run.ID
+		req.RerunFailedOf = run.ID
 	}
 	return check.Warning, nil
 }
@@ -132,7 +132,7 @@ func (c *cli) defaultParametersWarning(ctx context.Context, req *client.Start) (
 		if err != nil {
 			return err
 		}
-		lastRun := job.Value.LastEnd
+		lastRun := job.Value.DecidingRun
 		if failure := findFailure(job.Value.Problems); failure != nil && job.Value.Active > 0 {
 			if failed, err := cl.Run(ctx, failure.Run); err == nil { // it may be unfinished
 				lastRun = &failed.Value

@@ -41,7 +41,7 @@ const failingJobsTimeout = 2 * time.Second
 
 // findFailingJobs returns the failing jobs, or nil if they are unknown.
 func findFailingJobs(ctx context.Context, cl *client.Client, s *api.Status) []api.JobSummary {
-	if s.Stale || s.Forming != "" { // the node has no leader, or has not joined a cluster yet
+	if s.Stale || s.NotMemberReason != "" { // the node has no leader, or has not joined a cluster yet
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, failingJobsTimeout)
@@ -114,8 +114,8 @@ func (c *cli) configLine(info *api.ConfigInfo) string {
 
 func (c *cli) showMembers(s *api.Status) {
 	t := &term.Table{
-		Header:   []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"},
-		Optional: []string{"VERSION", "VOTER"},
+		Header:          []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"},
+		OptionalColumns: []string{"VERSION", "VOTER"},
 	}
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
@@ -132,9 +132,9 @@ func observedRoleCell(s *api.Status, m *api.Member) term.Cell {
 		return term.Colored(s.Node.Role, term.Plain)
 	case m.Leader:
 		return term.Colored("leader", term.Plain)
-	case m.Seen == "alive":
+	case m.GossipState == "alive":
 		return term.Colored("follower", term.Plain)
-	case m.Seen == "gone":
+	case m.GossipState == "gone":
 		return term.Colored("unreachable", term.Red)
 	}
 	return term.Cell{}

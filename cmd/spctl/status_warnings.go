@@ -38,14 +38,14 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 	var w statusWarnings
 
 	// A node that is still joining knows no leader, although the cluster may have one. Don't warn in that case.
-	isJoining := s.Forming != ""
+	isJoining := s.NotMemberReason != ""
 	if s.Stale && !isJoining {
 		w.add(term.Red, c.staleResponseWarning())
 	}
 	w.add(term.Red, s.Faults...)
 	w.addCertificateProblem(s.Certificate)
 	if isJoining {
-		w.add(term.Yellow, s.Forming)
+		w.add(term.Yellow, s.NotMemberReason)
 	}
 
 	if s.Overload != "" {
@@ -120,8 +120,8 @@ func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
 		ch := &s.Channels[i]
 		w.addf(term.Yellow, "notifications to %s are failing: %s; see: spctl notify", ch.Name, ch.Problem)
 	}
-	for i := range s.NotTold { // the channels that recently gave up on a notification
-		w.add(term.Yellow, undeliveredNotificationsLine(&s.NotTold[i]))
+	for i := range s.ChannelsThatGaveUp { // the channels that recently gave up on a notification
+		w.add(term.Yellow, undeliveredNotificationsLine(&s.ChannelsThatGaveUp[i]))
 	}
 	for _, h := range s.Heartbeats {
 		w.add(term.Yellow, heartbeatFailureLine(h))
@@ -132,10 +132,10 @@ func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
 func (w *statusWarnings) addMemberProblems(s *api.Status) {
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
-		if m.Seen == "gone" {
+		if m.GossipState == "gone" {
 			w.addf(term.Yellow, "%s is down; see: spctl cluster health", m.Name)
-		} else if m.Stuck != "" {
-			w.addf(term.Yellow, "%s %s; see: spctl cluster health", m.Name, m.Stuck)
+		} else if m.UnfitReason != "" {
+			w.addf(term.Yellow, "%s %s; see: spctl cluster health", m.Name, m.UnfitReason)
 		}
 
 		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
@@ -146,7 +146,7 @@ func (w *statusWarnings) addMemberProblems(s *api.Status) {
 	}
 }
 
-func (w *statusWarnings) addConfigProblems(problems []model.Problem) {
+func (w *statusWarnings) addConfigProblems(problems []model.Diagnostic) {
 	for i, p := range problems {
 		if i == maxProblemsShown {
 			rest := units.FormatCount(len(problems)-i, "more problem")

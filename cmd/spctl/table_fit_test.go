@@ -218,7 +218,7 @@ func TestTableDropsColumnBeforeItWrapsCell(t *testing.T) {
 	} {
 		var out strings.Builder
 		c := &cli{processEnv: processEnv{out: &out, termWidth: width}, color: "never"}
-		jobs := &term.Table{Header: []string{"JOB", "GROUP", "SCHEDULE"}, Optional: []string{"GROUP"}}
+		jobs := &term.Table{Header: []string{"JOB", "GROUP", "SCHEDULE"}, OptionalColumns: []string{"GROUP"}}
 		jobs.AddRow("dump", "db", "every 10 min on working day")
 
 		c.printTable(jobs)

@@ -38,7 +38,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 		c.printTable(targetTable(t))
 	}
 	c.stdout("%s\n", term.Printable(targetSummary(t)))
-	warnings := slices.Clone(t.Failed) // errors of Salt masters that could not evaluate the expression
+	warnings := slices.Clone(t.MasterErrors) // errors of Salt masters that could not evaluate the expression
 	for i := range t.Machines {
 		if m := &t.Machines[i]; m.Conflict != "" {
 			warnings = append(warnings, m.Machine+", at its last check: "+m.Conflict)

@@ -43,7 +43,7 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	case slices.Contains(targets, "nothing*"):
 		return out, nil
 	}
-	out.Failed = []string{"salt02: denied by Salt: no right for wheel"}
+	out.MasterErrors = []string{"salt02: denied by Salt: no right for wheel"}
 	yes, no := true, false
 	out.Machines = []api.MatchedMachine{
 		{Machine: "db07", Known: true, Masters: []string{"salt01", "salt03"}},
@@ -144,7 +144,7 @@ func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 	job("range", "range", "%x", nil)
 	job("none", "glob", "nothing*", func(j *model.Job) { j.Group = "frozen" })
 	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db07", FromMillis: 1, Reason: "new disk"})
-	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db19", FromMillis: 1, OffMillis: 2})
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db19", FromMillis: 1, CanceledMillis: 2})
 	n.AddWindow(model.Window{Scope: model.ScopeGroup, Name: "frozen", FromMillis: 1, Reason: "SAN firmware"})
 	s, err := server.New(server.Config{Node: n, Machines: fakeSalt{}, Cluster: new(fakeCluster), Now: n.Now})
 	if err != nil {

@@ -110,7 +110,7 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 			getenv: func(name string) string {
 				return map[string]string{"SPCTL_ADDR": addr, "HOME": home}[name]
 			}}, []string{"jobs"})
-		if strings.Contains(e.String(), api.Banner) != want {
+		if strings.Contains(e.String(), api.AuthOffBanner) != want {
 			t.Errorf("call %d: stderr = %s, want the auth warning on the first call only", i+1, e.String())
 		}
 	}
@@ -119,7 +119,7 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 // The exit code lets monitoring detect invalid configuration files.
 func TestStatusFailsWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
-	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []model.Problem{{Level: "error", Message: "broken"}} })
+	n.SetStatus(func(s *summary.NodeStatus) { s.Diagnostics = []model.Diagnostic{{Level: "error", Message: "broken"}} })
 	if code, _, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status"); code != exitFailed {
 		t.Errorf("exit %d, want exitFailed", code)
 	}

@@ -56,8 +56,8 @@ func (c *cli) listTokens(ctx context.Context, cl *client.Client, includeRevoked 
 
 func (c *cli) showTokens(tokens []api.Token) {
 	t := &term.Table{
-		Header:   []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"},
-		Optional: []string{"CREATED", "BY"},
+		Header:          []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"},
+		OptionalColumns: []string{"CREATED", "BY"},
 	}
 	for _, token := range tokens {
 		state := term.Colored(token.State, term.Plain)
@@ -184,7 +184,9 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.Whoami(ctx)
 			return printResponse(c, resp, err, func(w *api.Whoami) {
-				c.printNameOr(w.Name, func() { c.stdout("%s, role %s (%s)\n", term.Printable(w.Name), w.Role, w.How) })
+				c.printNameOr(w.Name, func() {
+					c.stdout("%s, role %s (%s)\n", term.Printable(w.Name), w.Role, w.AuthMethod)
+				})
 			})
 		}),
 	}

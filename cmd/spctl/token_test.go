@@ -176,11 +176,11 @@ func TestAuthWarning(t *testing.T) {
 		}
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))
 		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning ||
-			strings.Count(out.String()+errs.String(), api.Banner) > 2 {
+			strings.Count(out.String()+errs.String(), api.AuthOffBanner) > 2 {
 			t.Errorf("%v: auth warning is missing, misplaced or repeated: stdout %q, stderr %q",
 				test.args, out.String(), errs.String())
 		}
-		if test.args[0] == "status" && !strings.Contains(out.String(), api.Banner) {
+		if test.args[0] == "status" && !strings.Contains(out.String(), api.AuthOffBanner) {
 			t.Errorf("%v: stdout = %q, want it to contain the auth warning", test.args, out.String())
 		}
 	}

@@ -54,7 +54,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	omitted := plan.FrequentCount - len(plan.Frequent)
 	for i := range plan.Frequent {
 		job := &plan.Frequent[i]
-		note := "repeats " + job.Words // the schedule in English
+		note := "repeats " + job.ScheduleWords // the schedule in English
 		if maintenance := job.MaintenanceText(); maintenance != "" {
 			note += " · first start " + maintenance
 		}
@@ -121,7 +121,7 @@ func describeCollision(collision *api.Collision) string {
 		return "the previous run will still be in progress"
 	case api.CollisionResource:
 		return fmt.Sprintf("they need %d slots of %s, which has %d",
-			collision.Needed, collision.Resource, collision.Places)
+			collision.Needed, collision.Resource, collision.Slots)
 	default:
 		return "they share " + joinNamesTruncated(collision.Machines, collision.MachineCount)
 	}

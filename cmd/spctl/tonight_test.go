@@ -29,7 +29,7 @@ func TestTonightShowsMachinesInMaintenance(t *testing.T) {
 		}
 	}
 	n.AddWindow(model.Window{
-		Scope: model.ScopeMachine, Name: "db*", Pattern: true, FromMillis: n.Now().UnixMilli(),
+		Scope: model.ScopeMachine, Name: "db*", IsPattern: true, FromMillis: n.Now().UnixMilli(),
 		UntilMillis: n.Now().Add(4 * time.Hour).UnixMilli(),
 	})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
@@ -75,7 +75,7 @@ func TestTonightExplainsFollowersOfJobThatRunsNowhere(t *testing.T) {
 			})
 		}
 		n.AddWindow(model.Window{
-			Scope: model.ScopeMachine, Name: test.covered, Pattern: true, FromMillis: n.Now().UnixMilli(),
+			Scope: model.ScopeMachine, Name: test.covered, IsPattern: true, FromMillis: n.Now().UnixMilli(),
 			UntilMillis: n.Now().Add(4 * time.Hour).UnixMilli(),
 		})
 		_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")

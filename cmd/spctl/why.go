@@ -107,7 +107,7 @@ func (d *jobDiagnosis) fetchRunOrSkip(ctx context.Context, cl *client.Client, du
 	d.Skip = skip
 	d.Planned = findSkippedPlannedStart(ctx, cl, skip)
 	if run != nil {
-		detail, err := cl.RunGroups(ctx, run.ID)
+		detail, err := cl.RunDetail(ctx, run.ID)
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Clie
 		failedID = failure.Run
 	}
 	if shown := d.describedRun(); failedID != "" && (shown == nil || shown.ID != failedID) {
-		detail, err := cl.RunGroups(ctx, failedID)
+		detail, err := cl.RunDetail(ctx, failedID)
 		if err == nil {
 			d.Failed = &detail.Value
 		} else if !isNotFound(err) { // the run may have left the history

@@ -56,7 +56,7 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 // findRunToRepeat returns the first of the diagnosis's runs that can be repeated on its failed machines, or nil.
 func (d *jobDiagnosis) findRunToRepeat() *api.RunDetail {
 	for _, detail := range []*api.RunDetail{d.Failed, d.Run, d.Retrying} {
-		if detail == nil || !detail.Job || !detail.Run.Final() {
+		if detail == nil || !detail.JobExists || !detail.Run.Final() {
 			continue
 		}
 		wasRetried := detail.Run.Retry != nil && detail.Run.Retry.Next != ""
@@ -129,7 +129,7 @@ func rerunFailingMachinesAdvice(job string) string {
 
 // findUnmatchedFailingMachines returns the failing machines that the job's last run or last failed run did not match.
 func (d *jobDiagnosis) findUnmatchedFailingMachines() []string {
-	for _, last := range []*api.Run{d.Job.LastRun, d.Job.LastEnd} {
+	for _, last := range []*api.Run{d.Job.LastRun, d.Job.DecidingRun} {
 		for _, detail := range []*api.RunDetail{d.Run, d.Failed} {
 			if last == nil || detail == nil || detail.Run.ID != last.ID {
 				continue

@@ -40,7 +40,7 @@ func findRunOrSkip(
 	// Fall back to a run that the schedule did not trigger. But if the user asks about a whole day of a job that is
 	// still scheduled, such a run must not hide why the schedule left that day out.
 	isWholeDay := !period.from.Equal(period.to) // a period is either one moment or one day
-	hasFutureStarts := !j.Never
+	hasFutureStarts := !j.NeverDue
 	if isWholeDay && hasFutureStarts {
 		return nil, nil, nil
 	}
@@ -153,7 +153,7 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	if run == nil {
 		return nil, err
 	}
-	detail, err := cl.RunGroups(ctx, run.ID) // the run's details, with its machines grouped by outcome
+	detail, err := cl.RunDetail(ctx, run.ID) // the run's details, with its machines grouped by outcome
 	return &detail.Value, err
 }
 
@@ -165,11 +165,11 @@ func findExcludedDayReason(
 ) (reason string, nextDue api.Time, err error) {
 	const count = 1
 	justBefore := period.from.Add(-time.Second)
-	resp, err := cl.NextOf(ctx, j.Name, justBefore, count)
+	resp, err := cl.NextStarts(ctx, j.Name, justBefore, count)
 	if err != nil {
 		return "", 0, err
 	}
-	dueTimes, excludedDays := resp.Value.Next, resp.Value.Off
+	dueTimes, excludedDays := resp.Value.Next, resp.Value.DaysOff
 	if len(dueTimes) > 0 {
 		nextDue = dueTimes[0]
 	}
@@ -183,7 +183,7 @@ func findExcludedDayReason(
 	lastDay := period.to.In(zone).Format(time.DateOnly)
 	for _, excluded := range excludedDays {
 		if excluded.Day == firstDay || excluded.Day == lastDay {
-			return excluded.For, nextDue, nil
+			return excluded.Reason, nextDue, nil
 		}
 	}
 	return "", nextDue, nil
@@ -199,7 +199,7 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 	if diag.Run != nil && diag.Run.Run.ID == id {
 		return diag.Run, nil
 	}
-	detail, err := cl.RunGroups(ctx, id)
+	detail, err := cl.RunDetail(ctx, id)
 	if isNotFound(err) {
 		return nil, nil
 	}
@@ -208,7 +208,7 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 
 // findRevision returns the configuration revision with the given number, or nil if it is no longer stored.
 func findRevision(ctx context.Context, cl *client.Client, number uint64) (*api.Revision, error) {
-	revisions, err := cl.History(ctx, allListItems)
+	revisions, err := cl.Revisions(ctx, allListItems)
 	i := slices.IndexFunc(revisions.Items, func(r api.Revision) bool { return r.Revision == number })
 	if i < 0 {
 		return nil, err

@@ -77,8 +77,8 @@ func describeBlockingState(j *api.Job) string {
 		return next.MaintenanceText()
 	case len(j.FailsOn) > 0:
 		return "is failing on " + joinFirstNames(j.FailsOn)
-	case j.LastEnd != nil && !isRunOK(j.LastEnd):
-		return "last ended as " + j.LastEnd.State
+	case j.DecidingRun != nil && !isRunOK(j.DecidingRun):
+		return "last ended as " + j.DecidingRun.State
 	default:
 		return ""
 	}

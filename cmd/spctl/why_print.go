@@ -94,7 +94,7 @@ func (c *cli) describeNextStart(j *api.Job) string {
 	switch {
 	case hasSchedule && startsOnlyAfterOtherJobs(j): // there is no next time to show
 		return j.Name + " runs " + j.Schedule.Words
-	case hasSchedule && j.Never && j.NextPlanned == 0:
+	case hasSchedule && j.NeverDue && j.NextPlanned == 0:
 		return j.Name + " is never due again, because its schedule has ended: " + j.Schedule.Words
 	case hasSchedule:
 		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).Text)

@@ -34,7 +34,7 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 		lines = append(lines, c.skipSummaryLine(diag.Skip))
 	}
 	if run != nil {
-		detail, err := cl.RunGroups(ctx, run.ID)
+		detail, err := cl.RunDetail(ctx, run.ID)
 		if err != nil {
 			return err
 		}

@@ -31,7 +31,7 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 
 	// Suggest how to investigate.
 	failures := summarizeMachineFailures(detail.Groups)
-	jobExists := detail.Job
+	jobExists := detail.JobExists
 	if advice := jobChangeAdvice(r); advice != "" {
 		lines = append(lines, advice)
 	}

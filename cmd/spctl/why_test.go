@@ -141,7 +141,7 @@ func TestCommandsFindOldRuns(t *testing.T) {
 }
 
 func TestWhyNamesTriggerOnce(t *testing.T) {
-	job := &api.Job{Name: "load", Never: true, After: "export", Schedule: api.Schedule{Words: "after export"}}
+	job := &api.Job{Name: "load", NeverDue: true, After: "export", Schedule: api.Schedule{Words: "after export"}}
 	if got, want := (&cli{}).describeNextStart(job), "load runs after export"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -177,7 +177,7 @@ func TestWhyReportsInvalidConfiguration(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []model.Problem{
+		s.Diagnostics = []model.Diagnostic{
 			{File: "a.yaml", Line: 1, Level: "error", Path: "newer.min", Message: "out of range"},
 			{File: "b.yaml", Line: 2, Level: "error", Path: "new.hour", Message: "out of range"},
 		}

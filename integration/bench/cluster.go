@@ -63,7 +63,7 @@ func (b *bench) startCluster(
 	ctx, cancel := context.WithTimeout(ctx, clusterFormTimeout)
 	defer cancel()
 	// Force the initialization, because some join addresses belong to nodes that have not been started yet.
-	if _, err := api.InitClusterBeside(ctx); err != nil {
+	if _, err := api.ForceInitCluster(ctx); err != nil {
 		return nil, c.nodes[0].withLogTail(fmt.Errorf("create the cluster: %w", err))
 	}
 	if err := c.waitForVoters(ctx, nodeCount); err != nil {

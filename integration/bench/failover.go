@@ -192,7 +192,7 @@ func startProbeRun(ctx context.Context, n *benchNode, key string) (time.Time, er
 	}
 	defer api.Close()
 	for {
-		run, err := api.Start(ctx, client.Start{Job: "probe", Key: key})
+		run, err := api.Start(ctx, client.Start{Job: "probe", IdempotencyKey: key})
 		for err == nil && run.Value.Started == 0 {
 			if err = sleep(ctx, time.Millisecond); err == nil {
 				run, err = api.Run(ctx, run.Value.ID)

@@ -99,7 +99,7 @@ func (t *overloadTrial) begin(ctx context.Context, l *load) (err error) {
 // timeActions keeps asking a follower for the status, a kill, a pause and maintenance. stop returns how long each took.
 func (t *overloadTrial) timeActions(ctx context.Context) (stop func() []time.Duration) {
 	var runID string
-	span := client.Span{For: time.Second}
+	span := client.WindowOptions{For: time.Second}
 	actions := []func(context.Context) error{
 		func(ctx context.Context) error { return dropResult(t.api.Status(ctx)) },
 		func(ctx context.Context) error {

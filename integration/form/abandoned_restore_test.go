@@ -59,7 +59,7 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 	wantEpoch := tc.epoch(leader, newerBackup) + 1
 
 	got, err := tc.nodes[leader].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), false, false)
-	if err != nil || got.Value.Epoch != wantEpoch || got.Value.LeftOut != 0 || got.Value.Reached != 3 {
+	if err != nil || got.Value.Epoch != wantEpoch || got.Value.LeftOut != 0 || got.Value.MembersApplied != 3 {
 		t.Fatalf("restore = %+v, %v, want epoch %d on 3 nodes with nothing left out", got.Value, err, wantEpoch)
 	}
 	if err := finishSlowRestore(); model.CodeOf(err) != model.CodeConflict {
@@ -126,7 +126,7 @@ func expectedBulkOutput(machine string) string {
 // runToCompletion starts the job through node i, waits for the run to end and returns its ID.
 func (tc *testCluster) runToCompletion(i int, job, key string) (run string) {
 	tc.t.Helper()
-	started, err := tc.nodes[i].Start(tc.t.Context(), client.Start{Job: job, Key: key})
+	started, err := tc.nodes[i].Start(tc.t.Context(), client.Start{Job: job, IdempotencyKey: key})
 	if err != nil {
 		tc.t.Fatal(err)
 	}

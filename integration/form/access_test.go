@@ -119,7 +119,7 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 	}
 	viewer, operator := tc.createToken(1, "eye", "viewer"), tc.createToken(1, "ci", "operator")
 	viewerNode := &testNode{Client: tc.tokenClient(follower, viewer)}
-	_, err := viewerNode.Start(t.Context(), client.Start{Job: "long", Key: "viewer"})
+	_, err := viewerNode.Start(t.Context(), client.Start{Job: "long", IdempotencyKey: "viewer"})
 	if model.CodeOf(err) != model.CodeForbidden {
 		t.Errorf("start as a viewer = %v, want CodeForbidden", err)
 	}
@@ -142,7 +142,7 @@ func (tc *testCluster) assertActorsRecorded(leader, follower int, token string) 
 		{&testNode{Client: tc.tokenClient(follower, token)}, "ci", "127.", "long"},
 		{tc.nodes[follower], currentUser.Username, "unix socket", "gate"},
 	} {
-		run, err := test.client.Start(tc.t.Context(), client.Start{Job: test.job, Key: test.job})
+		run, err := test.client.Start(tc.t.Context(), client.Start{Job: test.job, IdempotencyKey: test.job})
 		if err != nil {
 			tc.t.Fatal(err)
 		}

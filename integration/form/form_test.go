@@ -29,7 +29,7 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		tc.waitFor("the node waits", func(ctx context.Context) (bool, error) {
 			got, err := tc.nodes[i].Status(ctx)
-			return err == nil && strings.Contains(got.Value.Forming, "not part of a cluster itself") &&
+			return err == nil && strings.Contains(got.Value.NotMemberReason, "not part of a cluster itself") &&
 				got.Value.Cluster.Leader == "", err
 		})
 	}
@@ -49,7 +49,7 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 	tc.stopNode(leader, syscall.SIGKILL)
 	killedAt := time.Now()
 	tc.waitFor("a run after the leader's death", func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[leader%3+1].Start(ctx, client.Start{Job: "tick", Key: "after"})
+		_, err := tc.nodes[leader%3+1].Start(ctx, client.Start{Job: "tick", IdempotencyKey: "after"})
 		return err == nil, err
 	})
 	t.Logf("first answer to a start after the leader's death: %s", time.Since(killedAt).Round(time.Millisecond))
@@ -76,7 +76,7 @@ func (tc *testCluster) waitForFirstTick() {
 func (tc *testCluster) startLongRunViaFollower(leader int) (run string) {
 	tc.t.Helper()
 	follower, other := leader%3+1, (leader+1)%3+1
-	started, err := tc.nodes[follower].Start(tc.t.Context(), client.Start{Job: "long", Key: "long"})
+	started, err := tc.nodes[follower].Start(tc.t.Context(), client.Start{Job: "long", IdempotencyKey: "long"})
 	if err != nil {
 		tc.t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func (tc *testCluster) replaceNode(i int, join string) {
 	})
 	tc.waitFor("the removed node says so", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[i].Status(ctx)
-		return strings.Contains(got.Value.Forming, "was removed from its cluster"), err
+		return strings.Contains(got.Value.NotMemberReason, "was removed from its cluster"), err
 	})
 	tc.stopNode(i, syscall.SIGTERM)
 	for _, dir := range []string{tc.dataDir(i), tc.logDir(i)} {
@@ -261,7 +261,7 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 		t.Helper()
 		tc.waitFor(fmt.Sprintf("n%d to say %q", i, want), func(ctx context.Context) (bool, error) {
 			got, err := tc.nodes[i].Status(ctx)
-			return strings.Contains(got.Value.Forming, want), err
+			return strings.Contains(got.Value.NotMemberReason, want), err
 		})
 	}
 	for i := 1; i <= 2; i++ {

@@ -53,7 +53,7 @@ func TestHAProxyFailover(t *testing.T) {
 	events := tc.recordEvents(apiClient)
 	var run string
 	tc.waitFor("a start through the balancer", func(ctx context.Context) (bool, error) {
-		started, err := apiClient.Start(ctx, client.Start{Job: "behind", Key: "behind"})
+		started, err := apiClient.Start(ctx, client.Start{Job: "behind", IdempotencyKey: "behind"})
 		run = started.Value.ID
 		return err == nil, err
 	})
@@ -62,7 +62,7 @@ func TestHAProxyFailover(t *testing.T) {
 	go func() { followErr <- apiClient.Output(t.Context(), run, "m2", 0, true, &output) }()
 	tc.waitFor("the first output", func(ctx context.Context) (bool, error) {
 		m, err := apiClient.Machine(ctx, run, "m2")
-		return m.Value.Stored > 0, err
+		return m.Value.OutputBytes > 0, err
 	})
 	tc.stopNode(leader, syscall.SIGKILL)
 	// The balancer uses round robin, so each run is written on one node and read on another. The client passes no log
@@ -71,7 +71,7 @@ func TestHAProxyFailover(t *testing.T) {
 		var started client.Answer[api.Run]
 		tc.waitFor("a start after the leader's death", func(ctx context.Context) (bool, error) {
 			var err error
-			started, err = apiClient.Start(ctx, client.Start{Job: "tick", Key: fmt.Sprint("behind-", i)})
+			started, err = apiClient.Start(ctx, client.Start{Job: "tick", IdempotencyKey: fmt.Sprint("behind-", i)})
 			return err == nil, err
 		})
 		if _, err := (&testNode{Client: apiClient}).Run(t.Context(), started.Value.ID); err != nil {
@@ -218,7 +218,7 @@ func probeHTTP(t *testing.T, method, url, idempotencyKey string) (problem string
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	var apiProblem api.Problem
+	var apiProblem api.ErrorBody
 	switch {
 	case err != nil:
 		return err.Error()
@@ -314,7 +314,7 @@ func (tc *testCluster) recordEvents(c *client.Client) *eventRecorder {
 	go func() {
 		defer close(done)
 		// The stream always ends with the cancellation error.
-		_ = c.Events(ctx, client.EventsAfter{Since: "0", Follow: true}, func(e client.StreamEvent) error {
+		_ = c.Events(ctx, client.EventOptions{AfterID: "0", Follow: true}, func(e client.StreamEvent) error {
 			rec.mu.Lock()
 			defer rec.mu.Unlock()
 			if e.Gap != nil {
@@ -344,7 +344,7 @@ func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run str
 	await.NoError(t, "the change feed with the end of "+run, func() error {
 		want = nil
 		finished := false
-		err := c.Events(t.Context(), client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
+		err := c.Events(t.Context(), client.EventOptions{AfterID: "0"}, func(e client.StreamEvent) error {
 			want = append(want, e.Event.ID)
 			finished = finished || (e.Event.Type == "run-finished" && e.Event.Run == run)
 			return nil

@@ -86,7 +86,7 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	tc.waitHealthy(2)
 	var run string
 	tc.waitFor("the configuration is active", func(ctx context.Context) (bool, error) {
-		started, err := tc.nodes[3].Start(ctx, client.Start{Job: job, Key: "gate"})
+		started, err := tc.nodes[3].Start(ctx, client.Start{Job: job, IdempotencyKey: "gate"})
 		run = started.Value.ID
 		return err == nil, err
 	})
@@ -97,7 +97,7 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	tc.restartAllWithKeys(oldKey, newKey)
 	tc.restartAllWithKeys(newKey, oldKey)
 
-	quickRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "quick", Key: "under-new"})
+	quickRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "quick", IdempotencyKey: "under-new"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestKeyRotationDuringRun(t *testing.T) {
 		t.Errorf("output = %q, %v, want it to end with the lines \"waiting\" and \"through\"", out, err)
 	}
 	tc.restartAllWithKeys(newKey)
-	lastRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: job, Key: "after"})
+	lastRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: job, IdempotencyKey: "after"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 	tc.waitFor("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[3].Status(ctx)
 		const want = "copy the key file from one of them, and restart this node"
-		return strings.Contains(got.Value.Forming, want), cmp.Or(err, errors.New(got.Value.Forming))
+		return strings.Contains(got.Value.NotMemberReason, want), cmp.Or(err, errors.New(got.Value.NotMemberReason))
 	})
 	tc.stopNode(3, syscall.SIGTERM)
 	tc.keyFiles[3] = tc.keyFiles[1]
@@ -189,7 +189,7 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 func (tc *testCluster) drainRuns(i int) {
 	tc.t.Helper()
 	tc.waitFor("a maintenance", func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[i].MaintenanceOn(ctx, "all", "", client.Span{})
+		_, err := tc.nodes[i].MaintenanceOn(ctx, "all", "", client.WindowOptions{})
 		return err == nil, err
 	})
 	tc.waitFor("the end of all runs", func(ctx context.Context) (bool, error) {

@@ -35,7 +35,7 @@ func (tc *testCluster) runRecover(i, wantCode int, args ...string) string {
 func TestRecoverFromLostMajority(t *testing.T) {
 	tc := newTestCluster(t)
 	tc.formCluster()
-	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", Key: "long"})
+	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", IdempotencyKey: "long"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func TestSaveAndRestore(t *testing.T) {
 	tc.useLongTimeouts() // a repeated restore would begin a third epoch
 	leader := tc.formCluster()
 	follower, down := leader%3+1, (leader+1)%3+1
-	longRun, err := tc.nodes[follower].Start(t.Context(), client.Start{Job: "long", Key: "long"})
+	longRun, err := tc.nodes[follower].Start(t.Context(), client.Start{Job: "long", IdempotencyKey: "long"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestSaveAndRestore(t *testing.T) {
 	var laterRun client.Answer[api.Run]
 	tc.waitFor("a run after the backup", func(ctx context.Context) (bool, error) {
 		var err error
-		laterRun, err = tc.nodes[follower].Start(ctx, client.Start{Job: "tick", Key: "after"})
+		laterRun, err = tc.nodes[follower].Start(ctx, client.Start{Job: "tick", IdempotencyKey: "after"})
 		return err == nil, err
 	})
 	tc.stopNode(down, syscall.SIGKILL)

@@ -58,7 +58,7 @@ func (n *testNode) Maintenance(ctx context.Context) (client.List[api.Window], er
 
 // Start repeats the request only if it has an idempotency key.
 func (n *testNode) Start(ctx context.Context, s client.Start) (client.Answer[api.Run], error) {
-	if s.Key == "" {
+	if s.IdempotencyKey == "" {
 		return n.Client.Start(ctx, s)
 	}
 	return retry(ctx, func() (client.Answer[api.Run], error) { return n.Client.Start(ctx, s) })

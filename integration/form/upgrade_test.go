@@ -41,7 +41,7 @@ func TestUpgradeOneByOne(t *testing.T) {
 	oldBinary := tc.Nodes[0].Bin
 	tc.formCluster()
 	from := time.Now()
-	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", Key: "long"})
+	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", IdempotencyKey: "long"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,12 +110,12 @@ func (tc *testCluster) assertEqualStates() {
 		}
 		if members == nil {
 			for _, member := range status.Value.Members {
-				previous = max(previous, member.ComparedAt)
+				previous = max(previous, member.ComparedAtIndex)
 			}
 		}
 		members = status.Value.Members
-		if slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.ComparedAt <= previous }) {
-			_, err := tc.nodes[1].DoctorAll(ctx, "")
+		if slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.ComparedAtIndex <= previous }) {
+			_, err := tc.nodes[1].DiagnoseFleet(ctx, "")
 			return false, err
 		}
 		return true, nil

@@ -157,7 +157,7 @@ func (c *gatewayConn) request(ctx context.Context, msg *wire.Message, want ...wi
 		}
 		time.Sleep(time.Duration(resp.AfterMS) * time.Millisecond)
 		if msg.Type == wire.TypeStart {
-			msg.Ask++
+			msg.RequestNum++
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (w *hostileWrapper) acquireGrant(ctx context.Context) error {
 		return err
 	}
 	w.run = runs.Runs[0]
-	_, err = c.request(ctx, &wire.Message{Type: wire.TypeStart, Ask: 1}, wire.TypeGrant)
+	_, err = c.request(ctx, &wire.Message{Type: wire.TypeStart, RequestNum: 1}, wire.TypeGrant)
 	return err
 }
 
@@ -237,7 +237,7 @@ func (w *hostileWrapper) floodOutput(ctx context.Context, c *gatewayConn) error 
 	if err != nil {
 		return err
 	}
-	c.nextSeq.Store(max(resumed.Next, 1))
+	c.nextSeq.Store(max(resumed.NextSeq, 1))
 	go func() {
 		for {
 			msg, err := c.receive(ctx)
@@ -245,7 +245,7 @@ func (w *hostileWrapper) floodOutput(ctx context.Context, c *gatewayConn) error 
 				return
 			}
 			if msg.Type == wire.TypeExpect || msg.Type == wire.TypeAck {
-				c.nextSeq.Store(msg.Next)
+				c.nextSeq.Store(msg.NextSeq)
 			}
 		}
 	}()
@@ -255,7 +255,7 @@ func (w *hostileWrapper) floodOutput(ctx context.Context, c *gatewayConn) error 
 		if next := c.nextSeq.Swap(0); next != 0 && i%64 == 0 {
 			seq = next
 		}
-		frame := &wire.Frame{Kind: wire.FrameSkip, Seq: seq, AtMillis: 1 << 62, Covers: 1, Skipped: 1 << 40}
+		frame := &wire.Frame{Kind: wire.FrameSkip, Seq: seq, AtMillis: 1 << 62, SeqSpan: 1, SkippedBytes: 1 << 40}
 		switch i % 8 {
 		case 1, 2:
 			frame = &wire.Frame{Kind: wire.FrameOutput, Seq: seq, Data: large[:1]}
@@ -271,7 +271,7 @@ func (w *hostileWrapper) floodOutput(ctx context.Context, c *gatewayConn) error 
 			return err
 		}
 		if i%64 == 0 {
-			if err := c.send(ctx, &wire.Message{Type: wire.TypeBeat, N: uint64(i)}); err != nil {
+			if err := c.send(ctx, &wire.Message{Type: wire.TypeBeat, BeatNum: uint64(i)}); err != nil {
 				return err
 			}
 		}
@@ -291,7 +291,7 @@ func (w *hostileWrapper) floodRepeatedMessages(ctx context.Context, c *gatewayCo
 	for i := uint32(2); ; i++ {
 		text := strings.Repeat(string(rune('a'+i%26)), 4000)
 		for _, msg := range []*wire.Message{
-			{Type: wire.TypeStart, Ask: i},
+			{Type: wire.TypeStart, RequestNum: i},
 			{Type: wire.TypeStarted, PID: 1},
 			{Type: wire.TypeRemark, Text: text},
 			{Type: wire.TypeSoftTimeout, Text: text},

@@ -180,8 +180,8 @@ func (c *testCluster) waitForStatusText(n *rig.Node, want string) {
 // cluster member.
 func (c *testCluster) checkStatusText(ctx context.Context, n *rig.Node, want string) error {
 	status, err := c.clients[n].Status(ctx)
-	if err == nil && !strings.Contains(status.Value.Forming+strings.Join(status.Value.Faults, "\n"), want) {
-		err = fmt.Errorf("%s: %q, %q", n.Name, status.Value.Forming, status.Value.Faults)
+	if err == nil && !strings.Contains(status.Value.NotMemberReason+strings.Join(status.Value.Faults, "\n"), want) {
+		err = fmt.Errorf("%s: %q, %q", n.Name, status.Value.NotMemberReason, status.Value.Faults)
 	}
 	return err
 }
@@ -193,7 +193,7 @@ func (c *testCluster) initCluster(n *rig.Node, force bool) {
 	c.waitFor("a cluster on "+n.Name, func(ctx context.Context) error {
 		initialize := c.clients[n].InitCluster
 		if force {
-			initialize = c.clients[n].InitClusterBeside
+			initialize = c.clients[n].ForceInitCluster
 		}
 		_, err := initialize(ctx)
 		return err

@@ -326,7 +326,7 @@ func measureUpgrade(t *testing.T) {
 		status, err := cluster.clients[cluster.Nodes[0]].Cluster(ctx)
 		members := status.Value.Members
 		isUnconfirmed := func(m api.ClusterMember) bool {
-			return m.Diverged || m.ComparedAt == 0 || m.ComparedAt != members[0].ComparedAt
+			return m.Diverged || m.ComparedAtIndex == 0 || m.ComparedAtIndex != members[0].ComparedAtIndex
 		}
 		if slices.ContainsFunc(members, isUnconfirmed) {
 			return fmt.Errorf("the members are %+v", members)

@@ -62,7 +62,9 @@ func startCluster(t *testing.T, dir string, setup clusterSetup) *testCluster {
 			}
 		}
 		if setup.adjust != nil {
-			options.Seams.Cluster = func(cfg *cluster.Config) { setup.adjust(number, c.states[len(c.states)-1], cfg) }
+			options.Hooks.ClusterConfig = func(cfg *cluster.Config) {
+				setup.adjust(number, c.states[len(c.states)-1], cfg)
+			}
 		}
 		c.startNode(network.Host(NodeHost(number)), NodeFlags(dir, number), options)
 	}
@@ -81,14 +83,14 @@ func (c *testCluster) startNode(host *vnet.Host, flags []string, options app.Opt
 	}
 	options.Node = settings
 	options.Log = slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
-	options.Seams = app.Hooks{
-		Cluster: options.Seams.Cluster,
-		Dial:    host.Dial,
+	options.Hooks = app.Hooks{
+		ClusterConfig: options.Hooks.ClusterConfig,
+		Dial:          host.Dial,
 		Listen: func(kind, _ string) (net.Listener, error) {
 			return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[kind])
 		},
-		Room: func() (free, total uint64) { return 50 << 30, 100 << 30 },
-		FSM: func(state *fsm.Store) cluster.StateMachine {
+		DiskSpace: func() (free, total uint64) { return 50 << 30, 100 << 30 },
+		WrapFSM: func(state *fsm.Store) cluster.StateMachine {
 			c.states = append(c.states, state)
 			return state
 		},

@@ -33,7 +33,7 @@ func TestDataDirectoriesOpenWithoutDeadNode(t *testing.T) {
 		c.assertEqualStates()
 		c.assertAnswers(record.Answers, eventsPath)
 		view := c.states[0].View()
-		if voters, _ := view.Voters(); voters != NodeCount || view.HighestUsedCode() != fsm.MinimumCode {
+		if voters, _ := view.VoterCount(); voters != NodeCount || view.HighestUsedCode() != fsm.MinimumCode {
 			t.Errorf("%d voters are recorded, and the highest code is %d; want %d and %d",
 				voters, view.HighestUsedCode(), NodeCount, fsm.MinimumCode)
 		}

@@ -161,7 +161,7 @@ func TestReplayedHelloIsRejected(t *testing.T) {
 		if resp := conn.mustReceive(); resp.Type != wire.TypeRefused || !resp.Final || resp.Text != "identity refused" {
 			t.Errorf("response to the replayed hello at %s = %+v, want a final \"identity refused\"", url, resp)
 		}
-		conn.mustSend(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		conn.mustSend(&wire.Message{Type: wire.TypeStart, RequestNum: 1})
 		if resp, err := conn.receive(); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("start after the replay at %s = %+v, %v, want the connection closed", url, resp, err)
 		}

@@ -34,14 +34,14 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 		hasNewerRun := false
 		view.RunsOfJob(j.after, 0, func(r *model.Run) bool {
 			starts := startsByParent[r.ID]
-			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-			tooManyStarts := starts > 1 || (starts > 0 && !r.Followed)
-			missingStart := starts == 0 && r.Followed && !wasRemoved
+			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.OriginalCoveredAll)
+			tooManyStarts := starts > 1 || (starts > 0 && !r.SuccessPropagated)
+			missingStart := starts == 0 && r.SuccessPropagated && !wasRemoved
 			if tooManyStarts || missingStart {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
-					r.ID, r.State, r.Followed, j.name, starts)
+					r.ID, r.State, r.SuccessPropagated, j.name, starts)
 			}
-			succeeded := r.State == model.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r) &&
+			succeeded := r.State == model.RunOK && !r.HasRetry() && !retriesRunWithFailedCatchUp(view, r) &&
 				!skippedFailingMachine(view, r)
 			isOvertaken := hasCorrectedResult(view, r) && hasNewerRun
 			if starts == 0 && !wasRemoved && forAllMachines && succeeded && !isOvertaken {
@@ -118,7 +118,7 @@ func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]i
 // docs/chains.md: "Nor does it start for a late result, if a newer full start already has its result."
 func hasCorrectedResult(view *fsm.View, r *model.Run) (found bool) {
 	view.TargetsOf(r.Num, 0, func(t model.Target) bool {
-		found = found || t.Replaced
+		found = found || t.AssumptionReplaced
 		return true
 	})
 	return found

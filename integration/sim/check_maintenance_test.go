@@ -137,11 +137,11 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 			case *fsm.LaunchBatch, *fsm.SetTargets:
 				w.checkLaunchMaintenance(windows, launched, entry, i)
 			case *fsm.StartTarget:
-				if r, ok := entry.results[i].(fsm.GrantResult); ok && r.Granted && !granted[c.Ask.Ref] {
-					granted[c.Ask.Ref] = true
-					if win := windows.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
+				if r, ok := entry.results[i].(fsm.GrantResult); ok && r.Granted && !granted[c.Request.Ref] {
+					granted[c.Request.Ref] = true
+					if win := windows.findForMachine(c.Request.Wrapper.Machine, millis); win != nil {
 						w.history.failf("G5", "run %d on %s was granted at %d under %+v",
-							c.Ask.Ref.Run, c.Ask.Sight.Machine, entry.index, *win)
+							c.Request.Ref.Run, c.Request.Wrapper.Machine, entry.index, *win)
 					}
 				}
 			}

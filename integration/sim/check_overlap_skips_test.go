@@ -29,7 +29,7 @@ type overlapChecker struct {
 func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 	checker := &c.overlaps
 	stillUnresolved := map[uint64]*model.Run{}
-	view.Unfinished(func(r *model.Run) bool {
+	view.UnfinishedRuns(func(r *model.Run) bool {
 		if r.Counts.Total() == 0 {
 			stillUnresolved[r.Num] = r
 		}
@@ -91,7 +91,7 @@ func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, jo
 	for _, target := range c.targets {
 		if target.job == job.Name && c.isBusy(commit, view, job, target) {
 			isBusy = true
-			isLost = isLost || target.latest.Presumed || target.latest.Replaced
+			isLost = isLost || target.latest.Assumed || target.latest.AssumptionReplaced
 		}
 	}
 
@@ -99,10 +99,10 @@ func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, jo
 	case !isBusy && !hasUnresolvedRun:
 		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and nothing runs or lacks its result",
 			commit.index, job.Name, skip.Detail)
-	case job.AllowOverlap || job.Overlap == model.OverlapMachine:
+	case job.AllowOverlap || job.OverlapScope == model.OverlapMachine:
 		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and its runs may overlap",
 			commit.index, job.Name, skip.Detail)
-	case job.Queue != "" && !hasUnresolvedRun && !isLost:
+	case job.OverlapAction != "" && !hasUnresolvedRun && !isLost:
 		// docs/jobs.md: "Only one start waits, and further ones are skipped"
 		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and no other start waits",
 			commit.index, job.Name, skip.Detail)

@@ -54,7 +54,7 @@ func (w *world) checkPlannedStarts(log []*committedEntry, view *fsm.View) {
 // checkRunsOfPlannedStart checks that p has at most one run, which was not created early. It returns the runs' IDs.
 func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, view *fsm.View) (ids []string) {
 	view.Runs(0, func(r *model.Run) bool {
-		if r.Key != p.key {
+		if r.IdempotencyKey != p.key {
 			return true
 		}
 		ids = append(ids, r.ID)
@@ -69,7 +69,9 @@ func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, 
 	// Also compare the real time, unless clocks jump.
 	// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 	for _, entry := range log {
-		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r model.Run) bool { return r.Key == p.key })
+		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r model.Run) bool {
+			return r.IdempotencyKey == p.key
+		})
 		if early := p.at.Sub(entry.appliedAt); createsRun && early > w.plan.maxClockOffset && !w.plan.clocksJump {
 			w.history.failf("G2", "the run of %s was committed %s early", p.key, early)
 		}

@@ -128,7 +128,7 @@ func (turn *rebootTurn) checkResult() {
 		turn.failf("it had not booted")
 	case strings.Contains(result.Text, "not rebooted") && turn.last[stepReboot] != nil:
 		turn.failf("it ran reboot.command")
-	case result.TwoHosts && turn.last[stepReboot] != nil:
+	case result.HasDuplicateHost && turn.last[stepReboot] != nil:
 		turn.failf("its reboot was mistaken for a second host")
 	case isOK && saysRebooted:
 		turn.w.history.countEvent(eventRebooted)

@@ -178,7 +178,7 @@ func followsLostCommand(view *fsm.View, run *model.Run) (found bool) {
 	id, _, _ := strings.Cut(run.Text, " ")
 	if earlier, ok := view.RunByID(id); ok && earlier.Job == run.Job {
 		view.TargetsOf(earlier.Num, 0, func(t model.Target) bool {
-			found = (t.Presumed || t.Replaced) && t.EndedMillis <= run.EndedMillis
+			found = (t.Assumed || t.AssumptionReplaced) && t.EndedMillis <= run.EndedMillis
 			return !found
 		})
 	}
@@ -218,7 +218,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			// docs/states.md: "A machine counts as failed if it is lost"
 			// docs/states.md: "If the machine comes back, its real result replaces it."
 			succeeded := func() bool { return run.State == model.RunOK && !hasCorrectedResult(view, run) }
-			unexpectedStart := starts == 1 && (succeeded() || run.TriedAgain())
+			unexpectedStart := starts == 1 && (succeeded() || run.HasRetry())
 			if starts > 1 || unexpectedStart {
 				w.history.failf("after", "%s (%s) has started %s %d times after a failure",
 					run.ID, run.State, j.name, starts)
@@ -226,7 +226,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			// A newer run that was claimed before this run ended may have repaired it.
 			// docs/states.md: "A later success on a machine repairs the failure there."
 			noNewerRun := nextClaimedMillis == 0 || (nextClaimedMillis > run.EndedMillis && !w.plan.clocksJump)
-			failed := run.State == model.RunFailed && !run.TriedAgain()
+			failed := run.State == model.RunFailed && !run.HasRetry()
 			// docs/chains.md: "A start and its catch-up runs count as one failure."
 			if run.Cause == model.CauseCatchUp {
 				starts += startsByParent[run.Parent]

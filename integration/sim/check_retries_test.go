@@ -45,7 +45,7 @@ func (w *world) checkRetries(view *fsm.View) {
 		}
 		confirmed, assumed := failedMachines(view, run)
 		if len(retries) == 1 {
-			w.checkRetryMachines(view, run, retries[0], confirmed, assumed, status.Job.Retry.Lost)
+			w.checkRetryMachines(view, run, retries[0], confirmed, assumed, status.Job.Retry.IncludesLost)
 		}
 		attempt := run.Attempt
 		number := 0
@@ -57,7 +57,8 @@ func (w *world) checkRetries(view *fsm.View) {
 		// docs/retries.md: "The next scheduled run cancels a waiting retry"
 		// docs/retries.md: "A retry is canceled if you kill the run, or if it is due during a pause or the job's
 		// maintenance."
-		noRetryRecorded := attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)
+		noRetryRecorded := attempt == nil ||
+			(attempt.Next == "" && attempt.DropReason == "" && attempt.RetryMillis == 0)
 		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && noRetryRecorded {
 			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v",
 				run.ID, confirmed, attempt)
@@ -76,7 +77,7 @@ func (w *world) checkRetries(view *fsm.View) {
 func failedMachines(view *fsm.View, r *model.Run) (confirmed, assumed []string) {
 	view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 		switch {
-		case t.Presumed || t.Replaced:
+		case t.Assumed || t.AssumptionReplaced:
 			assumed = append(assumed, t.Machine)
 		case slices.Contains([]model.TargetState{
 			model.Failed, model.TimedOut, model.NotStarted, model.Unreachable,
@@ -98,12 +99,12 @@ func (w *world) checkRetryMachines(
 		return
 	}
 	// docs/retries.md: "With number_of_targets, a retry picks another machine if there is one."
-	retried := slices.Concat(retry.Machines, retry.Attempt.Instead)
+	retried := slices.Concat(retry.Machines, retry.Attempt.ReplacedMachines)
 	for _, m := range retried {
 		t, _ := view.FindTarget(r.Num, m)
 		// docs/retries.md: "If it comes back rebooted, it has failed, and is retried. To retry lost machines anyway,
 		// write retry: {lost: true}."
-		restarted := t.Replaced && t.State == model.Failed
+		restarted := t.AssumptionReplaced && t.State == model.Failed
 		retryableLoss := (retryLost || restarted) && slices.Contains(assumed, m)
 		if !slices.Contains(confirmed, m) && !retryableLoss {
 			w.history.failf("retry", "%s tries %s again, where %s did not fail for sure", retry.ID, m, r.ID)

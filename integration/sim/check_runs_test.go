@@ -151,7 +151,7 @@ func (w *world) checkResults() {
 		recorded := &target.latest
 		fail := func(reason string) {
 			w.history.failf("G4", "%s on %s is %s, code %d, assumed %v: %s",
-				target.run, target.machine, recorded.State, recorded.Code, recorded.Presumed, reason)
+				target.run, target.machine, recorded.State, recorded.Code, recorded.Assumed, reason)
 		}
 		if !w.plan.usesWrapper(target.job) { // see checkCommandsWithoutWrapper
 			continue
@@ -183,7 +183,7 @@ func (w *world) checkResults() {
 			recorded.State == model.Failed && recorded.Code != exec.code:
 			fail("that is not how it ended")
 		}
-		if recorded.Presumed != (recorded.State == model.Lost) {
+		if recorded.Assumed != (recorded.State == model.Lost) {
 			fail("that can't be")
 		}
 	}
@@ -241,7 +241,8 @@ func (w *world) checkOutput(n *node) {
 			frames = append(frames, frame)
 			return true
 		})
-		noOutput := errors.Is(err, outlog.ErrNoOutput) && target.latest.Stored == 0 && target.latest.LeftOut == 0
+		noOutput := errors.Is(err, outlog.ErrNoOutput) && target.latest.StoredBytes == 0 &&
+			target.latest.LeftOutBytes == 0
 		if err != nil && !noOutput {
 			w.history.failf("G3", "output of %s on %s on node %s: %v", target.run, target.machine, n.name, err)
 			continue
@@ -283,13 +284,14 @@ func (w *world) compareOutput(target *targetHistory, exec *execution, frames []o
 		pos += len(frame.Data)
 		stored += len(frame.Data)
 	}
-	if uint64(stored) != target.latest.Stored || uint64(truncated) != target.latest.LeftOut {
+	if uint64(stored) != target.latest.StoredBytes || uint64(truncated) != target.latest.LeftOutBytes {
 		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d",
-			target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
+			target.run, target.machine, stored, truncated, target.latest.StoredBytes, target.latest.LeftOutBytes)
 	}
 	// A wrapper that never finished may have had output that was not acknowledged.
 	// docs/promises.md: "Acknowledged output is never lost"
-	complete := target.latest.Done && target.latest.State != model.NotStarted && !endedByReboot(&target.latest)
+	complete := target.latest.HasWrapperResult && target.latest.State != model.NotStarted &&
+		!endedByReboot(&target.latest)
 	if complete && pos != len(exec.output) {
 		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d",
 			target.run, target.machine, pos, len(exec.output))

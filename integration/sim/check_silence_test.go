@@ -47,7 +47,7 @@ func (w *world) checkSilence(log []*committedEntry) {
 					activeJobs = pendingJobs
 				}
 			case *fsm.StartTarget:
-				noteUpdate(c.Ask.Ref, 0)
+				noteUpdate(c.Request.Ref, 0)
 			case *fsm.Report:
 				for _, r := range c.Reports {
 					for _, update := range r.Updates {

@@ -12,7 +12,7 @@ import (
 func (w *world) checkStopAfterFailures(view *fsm.View) {
 	view.Runs(0, func(r *model.Run) bool {
 		def, ok := view.Definition(r.Digest)
-		if !ok || def.StopAfter.Machines == 0 || def.Batch.Size != 1 {
+		if !ok || def.StopAfterFailures.Machines == 0 || def.Batch.Size != 1 {
 			return true
 		}
 		failed := 0
@@ -22,7 +22,7 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			switch {
 			case strings.Contains(t.Text, "stop_after_failures"):
 				skipped++
-			case t.Replaced, t.State == model.Killed:
+			case t.AssumptionReplaced, t.State == model.Killed:
 				// docs/states.md: "A machine counts as failed if it is lost"
 				// docs/stopping.md: "Machines that you kill with -m, or in a job with reboot, count as failed."
 				// That includes a machine that was not launched yet.
@@ -36,7 +36,7 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 				// docs/rollouts.md: "Each later run begins with the machines whose turn has failed, and counts them as
 				// failures while they are down."
 				maybeFailed++
-			case t.State == model.Unreachable && (def.Unreachable != 0 || r.Cause == model.CauseCatchUp):
+			case t.State == model.Unreachable && (def.MaxUnreachable != 0 || r.Cause == model.CauseCatchUp):
 				// docs/rollouts.md: "Neither does a machine that unreachable tolerates, or one that is still down in a
 				// catch-up run."
 			case t.State == model.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
@@ -50,11 +50,11 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 		if skipped > 0 {
 			w.history.countEvent("stopped")
 		}
-		stoppedEarly := skipped > 0 && failed+maybeFailed < def.StopAfter.Machines
-		if failed > def.StopAfter.Machines || stoppedEarly {
+		stoppedEarly := skipped > 0 && failed+maybeFailed < def.StopAfterFailures.Machines
+		if failed > def.StopAfterFailures.Machines || stoppedEarly {
 			w.history.failf("stop",
 				"%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; "+
-					"it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)
+					"it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfterFailures.Machines)
 		}
 		return true
 	})

@@ -80,7 +80,7 @@ func (w *world) finalView() *fsm.View {
 // checkFinalState checks that all runs have finished, and that the final replicated state agrees with the recorded
 // history of each target.
 func (w *world) checkFinalState(view *fsm.View) {
-	view.Unfinished(func(r *model.Run) bool {
+	view.UnfinishedRuns(func(r *model.Run) bool {
 		w.history.failf("liveness", "run %s is %s at the end", r.ID, r.State)
 		return true
 	})
@@ -91,7 +91,7 @@ func (w *world) checkFinalState(view *fsm.View) {
 			continue
 		}
 		if final.State != target.latest.State || final.Code != target.latest.Code ||
-			final.NextSeq != target.latest.NextSeq || final.Stored != target.latest.Stored {
+			final.NextSeq != target.latest.NextSeq || final.StoredBytes != target.latest.StoredBytes {
 			w.history.failf("G4", "%s on %s is %+v at the end, and was %+v",
 				target.run, target.machine, final, target.latest)
 		}
@@ -123,7 +123,7 @@ func (w *world) checkAckedWrites(log []*committedEntry, view *fsm.View) {
 	}
 	for key, id := range o.runIDByKey {
 		r, ok := view.RunByID(id)
-		if !ok || r.Key != key {
+		if !ok || r.IdempotencyKey != key {
 			w.history.failf("G6", "run %s of %s was acknowledged and is not in the replicated state", id, key)
 		}
 	}
@@ -132,10 +132,10 @@ func (w *world) checkAckedWrites(log []*committedEntry, view *fsm.View) {
 		for i, cmd := range entry.cmds {
 			start, ok := cmd.(*fsm.StartRun)
 			started, succeeded := entry.results[i].(fsm.RunStarted)
-			if ok && succeeded && o.runIDByKey[start.Request.Key] != "" &&
-				o.runIDByKey[start.Request.Key] != started.RunID {
+			if ok && succeeded && o.runIDByKey[start.Request.IdempotencyKey] != "" &&
+				o.runIDByKey[start.Request.IdempotencyKey] != started.RunID {
 				w.history.failf("G6", "%s made run %s, and %s was acknowledged",
-					start.Request.Key, started.RunID, o.runIDByKey[start.Request.Key])
+					start.Request.IdempotencyKey, started.RunID, o.runIDByKey[start.Request.IdempotencyKey])
 			}
 		}
 	}
@@ -181,7 +181,7 @@ func dumpState(view *fsm.View) string {
 	fmt.Fprintf(&b, "planned %+v\n", view.PlannedStarts(""))
 	view.Jobs("", func(j model.JobStatus) bool {
 		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n",
-			j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))
+			j.Job.Name, j.Digest, j.DecidedThrough, j.ActiveRuns, j.Skipped, view.Skips(j.Job.Name))
 		return true
 	})
 	view.Runs(0, func(r *model.Run) bool {
@@ -190,7 +190,7 @@ func dumpState(view *fsm.View) string {
 		if run.Attempt != nil {
 			run.Attempt, attempt = nil, *run.Attempt
 		}
-		awaited, _ := view.AwaitedMachines(r, 0)
+		awaited, _ := view.CatchUpMachines(r, 0)
 		fmt.Fprintf(&b, "run %+v %+v awaits %v\n", run, attempt, awaited)
 		view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 			fmt.Fprintf(&b, "target %+v\n", t)

@@ -74,7 +74,7 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 				}
 			case *fsm.ClaimRuns:
 				for _, claim := range c.Claims {
-					lastDecided[claim.Job] = max(lastDecided[claim.Job], claim.Tick, claim.Last)
+					lastDecided[claim.Job] = max(lastDecided[claim.Job], claim.Tick, claim.LastTick)
 				}
 			case *fsm.ApplyConfig:
 				if !c.Last || c.Part != 0 {
@@ -274,16 +274,17 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				if res.Results[n].Skip != model.SkipMissed || claim.Skip != model.SkipMissed {
 					continue
 				}
-				if win := windows.findCoveringTicks(claim.Job, claim.Tick, max(claim.Tick, claim.Last)); win != nil {
+				if win := windows.findCoveringTicks(claim.Job, claim.Tick,
+					max(claim.Tick, claim.LastTick)); win != nil {
 					w.history.failf("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v",
-						claim.Tick, max(claim.Tick, claim.Last), claim.Job, *win)
+						claim.Tick, max(claim.Tick, claim.LastTick), claim.Job, *win)
 				}
 				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond -
-					time.Duration(max(claim.Tick, claim.Last))*time.Second
+					time.Duration(max(claim.Tick, claim.LastTick))*time.Second
 				// docs/schedules.md: "The others are reported as missed, as are older starts."
-				if j := defs[claim.Digest]; j != nil && age < graceOfTick(j, max(claim.Tick, claim.Last)) {
+				if j := defs[claim.Digest]; j != nil && age < graceOfTick(j, max(claim.Tick, claim.LastTick)) {
 					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
-						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
+						max(claim.Tick, claim.LastTick), claim.Job, age, j.MisfireGrace)
 				}
 			}
 		}
@@ -294,7 +295,8 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 // docs/schedules.md: "With overlap: replace, only the last one runs. The others are reported as missed"
 func graceOfTick(j *model.Job, tick int64) time.Duration {
 	grace := j.MisfireGrace
-	if seconds, _ := parseSeconds(j.Schedule.Sec); j.Queue == model.QueueReplace && j.Schedule.Mon != neverMonth {
+	if seconds, _ := parseSeconds(j.Schedule.Sec); j.OverlapAction == model.QueueReplace &&
+		j.Schedule.Mon != neverMonth {
 		next := tick + 1
 		for next < tick+60 && !seconds.isDue(next) {
 			next++

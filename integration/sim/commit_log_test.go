@@ -237,7 +237,7 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 func (e *committedEntry) countGrants(run uint64) (count int) {
 	for i, cmd := range e.cmds {
 		start, isStart := cmd.(*fsm.StartTarget)
-		if answer, _ := e.results[i].(fsm.GrantResult); isStart && start.Ask.Ref.Run == run && answer.Granted {
+		if answer, _ := e.results[i].(fsm.GrantResult); isStart && start.Request.Ref.Run == run && answer.Granted {
 			count++
 		}
 	}
@@ -258,7 +258,7 @@ func (e *committedEntry) replacesRun(view *fsm.View, earlier *model.Run, machine
 		}
 		next, _ := view.Run(set.Run)
 		def, _ := view.Definition(next.Digest)
-		return next.Job == earlier.Job && def.Queue == model.QueueReplace &&
+		return next.Job == earlier.Job && def.OverlapAction == model.QueueReplace &&
 			(slices.Contains(set.Machines, machine) || def.NumberOfTargets > 0)
 	})
 }
@@ -288,7 +288,7 @@ func (c *commitLog) logCommands(proc *nodeProcess, commit *committedEntry) {
 		case *fsm.Retain, *fsm.SetNode, *fsm.PutDefinitions, *fsm.Report, *fsm.InitCluster:
 		case *fsm.StartTarget:
 			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name,
-				cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
+				cmd, body.Request.Ref.Run, body.Request.Ref.Target, body.Request.Wrapper.Machine, commit.results[i])
 		case *fsm.LaunchBatch, *fsm.SetTargets:
 			launch := model.LaunchID(0)
 			if r, ok := commit.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
@@ -323,7 +323,7 @@ func (e *committedEntry) affectedRuns() []uint64 {
 		case *fsm.ExecuteBatch:
 			add(c.Run)
 		case *fsm.StartTarget:
-			add(c.Ask.Ref.Run)
+			add(c.Request.Ref.Run)
 		case *fsm.RefuseLock:
 			add(c.Refusal.Ref.Run)
 		case *fsm.Report:
@@ -348,7 +348,7 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 	}
 	view.TargetsOf(num, 0, func(t model.Target) bool {
 		hist := c.targets[t.Ref]
-		change := stateChange{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back}
+		change := stateChange{commit.appliedAt, commit.index, t.State, t.Assumed, t.Reconnected}
 		if hist == nil {
 			hist = &targetHistory{
 				ref:     t.Ref,
@@ -360,22 +360,24 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
 			c.targets[t.Ref] = hist
 			hist.changes = []stateChange{change}
-		} else if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed || t.Back != hist.latest.Back {
-			if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed {
+		} else if t.State != hist.latest.State || t.Assumed != hist.latest.Assumed ||
+			t.Reconnected != hist.latest.Reconnected {
+			if t.State != hist.latest.State || t.Assumed != hist.latest.Assumed {
 				c.checkTransition(commit, hist, &t)
 			}
 			hist.changes = append(hist.changes, change)
 			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q",
-				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
+				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Assumed, t.Reconnected,
+				t.Text)
 		}
-		wasConfirmed := hist.latest.State.Final() && !hist.latest.Presumed
+		wasConfirmed := hist.latest.State.Final() && !hist.latest.Assumed
 		resultChanged := t.Code != hist.latest.Code || t.State != hist.latest.State
-		reopened := hist.latest.Done && !t.Done
+		reopened := hist.latest.HasWrapperResult && !t.HasWrapperResult
 		if reopened || (wasConfirmed && resultChanged) {
 			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v",
 				hist.run, hist.machine, commit.index, t, hist.latest)
 		}
-		if t.NextSeq < hist.latest.NextSeq || t.Stored < hist.latest.Stored {
+		if t.NextSeq < hist.latest.NextSeq || t.StoredBytes < hist.latest.StoredBytes {
 			c.w.history.failf("G3", "%s on %s: output went back at %d", hist.run, hist.machine, commit.index)
 		}
 		if t.Killing && !hist.latest.Killing && commit.replacesRun(view, run, t.Machine) {
@@ -403,7 +405,7 @@ func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistor
 	allowed := allowedTransitions[target.latest.State]
 	switch {
 	case c.w.plan.usesWrapper(target.job):
-	case target.latest.Presumed:
+	case target.latest.Assumed:
 		// docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s." A late result corrects that.
 		allowed = slices.Concat(allowedTransitions[model.Lost], []model.TargetState{model.Unmatched})
 	case !target.latest.State.Final():
@@ -414,7 +416,7 @@ func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistor
 		c.w.history.failf("G4", "%s on %s: %s became %s at %d",
 			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
-	if target.latest.State.Final() && (!target.latest.Presumed || next.Presumed || !next.Replaced) {
+	if target.latest.State.Final() && (!target.latest.Assumed || next.Assumed || !next.AssumptionReplaced) {
 		c.w.history.failf("G4", "%s on %s: %s became %s without being marked, at %d",
 			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
@@ -446,15 +448,15 @@ func (c *commitLog) checkAck(ref model.TargetRef, m *wire.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	target := c.targets[ref]
-	if target == nil || m.Next > target.latest.NextSeq {
-		c.w.history.failf("G3", "run %d.%d: acked up to %d before it was committed", ref.Run, ref.Target, m.Next)
+	if target == nil || m.NextSeq > target.latest.NextSeq {
+		c.w.history.failf("G3", "run %d.%d: acked up to %d before it was committed", ref.Run, ref.Target, m.NextSeq)
 		return
 	}
 	hasCommandEnded := target.latest.State.Final() || target.latest.Reboot != nil
-	if m.Ended && !hasCommandEnded && m.Next > 0 {
+	if m.Ended && !hasCommandEnded && m.NextSeq > 0 {
 		c.w.history.failf("G3", "%s on %s: the end was acked before it was committed", target.run, target.machine)
 	}
-	c.acked[ref] = max(c.acked[ref], m.Next)
+	c.acked[ref] = max(c.acked[ref], m.NextSeq)
 }
 
 // checkGrant checks that a grant that a wrapper has just received is already committed.
@@ -531,7 +533,7 @@ func matchCommand[C fsm.Command](want func(C) bool) func(*committedEntry) bool {
 }
 
 func matchStart(key string) func(*committedEntry) bool {
-	return matchCommand(func(c *fsm.StartRun) bool { return c.Request.Key == key })
+	return matchCommand(func(c *fsm.StartRun) bool { return c.Request.IdempotencyKey == key })
 }
 
 func matchKill(run uint64) func(*committedEntry) bool {

@@ -88,8 +88,8 @@ type link struct {
 	targets map[int]model.TargetRef
 }
 
-// Exporter implements wrapper.Link.
-func (l *link) Exporter() []byte { return l.exporter }
+// ChannelBinding implements wrapper.Link.
+func (l *link) ChannelBinding() []byte { return l.exporter }
 
 // Close implements wrapper.Link.
 func (l *link) Close() { l.conn.CloseNow() }

@@ -156,13 +156,13 @@ func (p *wrapperProcess) kill() {
 // closed once a standby wrapper is waiting for launches.
 func (m *machine) startWrapper(start salttest.WrapperStart, ready chan struct{}) *wrapperProcess {
 	opts := &wrapper.Options{
-		Launch: start.Launch, Token: start.Token, URLs: start.URLs, Window: cmp.Or(start.Window, time.Minute),
-		Waits: start.Launch == "", Place: start.Place, Spread: start.Spread,
+		Launch: start.Launch, Token: start.Token, URLs: start.URLs, StartWindow: cmp.Or(start.Window, time.Minute),
+		IsStandby: start.Launch == "", StandbyKey: start.Place, MaxDialDelay: start.Spread,
 	}
 	if only := m.w.onlyLaunchNode.Load(); only != nil {
 		opts.URLs = []string{"wss://" + only.addr("8889")}
 	}
-	if !opts.Waits {
+	if !opts.IsStandby {
 		return m.startSession(opts, nil)
 	}
 	start.Spread = 0
@@ -197,13 +197,13 @@ type fakeHandover struct {
 	once      sync.Once
 }
 
-// Replaced implements wrapper.Handover. It reports a new binary at random, in one of 50 calls.
-func (h *fakeHandover) Replaced() bool {
+// IsBinaryReplaced implements wrapper.Handover. It reports a new binary at random, in one of 50 calls.
+func (h *fakeHandover) IsBinaryReplaced() bool {
 	return !h.m.w.plan.keepsWrapperBinary && h.m.w.randIntN(50) == 0
 }
 
-// Ready implements wrapper.Handover.
-func (h *fakeHandover) Ready() {
+// NotifyReady implements wrapper.Handover.
+func (h *fakeHandover) NotifyReady() {
 	if h.ready != nil {
 		h.once.Do(func() { close(h.ready) })
 	}
@@ -241,7 +241,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	ctx, cancel := context.WithCancel(w.ctx)
 	p := &wrapperProcess{machine: m, id: int(w.lastWrapperID.Add(1)), cancel: cancel, killed: make(chan struct{})}
 	p.reloaded = make(chan struct{}, 1)
-	if opts.Waits {
+	if opts.IsStandby {
 		p.stop = make(chan os.Signal, 1)
 	}
 	m.wrappers = append(m.wrappers, p)
@@ -255,8 +255,10 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 		opts.URLs[i] += "/v1/wrapper"
 	}
 	session := wrapper.NewSession(opts, wrapper.Dependencies{
-		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
-		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: handover, Stop: p.stop,
+		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, TimeSinceBoot: m.bootTime,
+		CreateTemp: func() (*os.File, error) {
+			return nil, errors.New("no disk here")
+		}, Handover: handover, Stop: p.stop,
 		MinionReloaded: p.reloaded,
 	}, m.hostInfo(p.boot), w.wrapperLogger(m.name, p.id))
 	w.wg.Go(func() {
@@ -274,9 +276,13 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 // starts PID 1 at the same time.
 func (m *machine) hostInfo(boot int) wrapper.HostInfo {
 	if m.traits().isContainer {
-		return wrapper.HostInfo{BootID: "shared", InitStart: strconv.Itoa(boot), Host: m.name, Build: "sim"}
+		return wrapper.HostInfo{
+			BootID: "shared", InitStartTime: strconv.Itoa(boot), Host: m.name, WrapperVersion: "sim",
+		}
 	}
-	return wrapper.HostInfo{BootID: fmt.Sprintf("%s-boot-%d", m.name, boot), InitStart: "1", Host: m.name, Build: "sim"}
+	return wrapper.HostInfo{
+		BootID: fmt.Sprintf("%s-boot-%d", m.name, boot), InitStartTime: "1", Host: m.name, WrapperVersion: "sim",
+	}
 }
 
 // runningWrappers returns the wrappers that have neither exited nor been killed.

@@ -215,9 +215,9 @@ func (n *node) options(proc *nodeProcess) app.Options {
 		ClusterID: clusterID,
 		Timings:   w.plan.timings,
 		Log:       w.logger(n.name),
-		Seams: app.Hooks{
+		Hooks: app.Hooks{
 			Wall: n.wallClock, FS: n.disk, Memory: n.raftStorage, Listen: n.listen, Identity: acceptAllIdentity{},
-			Room: func() (free, total uint64) { return 50 << 30, 100 << 30 },
+			DiskSpace: func() (free, total uint64) { return 50 << 30, 100 << 30 },
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				n.gate.wait()
 				if proc.killed.Load() {
@@ -225,32 +225,32 @@ func (n *node) options(proc *nodeProcess) app.Options {
 				}
 				return w.net.Host(n.name).Dial(ctx, addr)
 			},
-			Machine: func(o *fsm.Options) {
-				o.PackAtOnce = true
+			FSMOptions: func(o *fsm.Options) {
+				o.CompactRunsAtOnce = true
 				o.Feed.SegmentBytes = w.plan.feedBytes / 4
 				o.Output.SegmentBytes = w.plan.feedBytes / 4
-				notify := o.Changed
-				o.Changed = func(c fsm.Change) {
+				notify := o.OnChange
+				o.OnChange = func(c fsm.Change) {
 					if w.dropKillNotifications.Load() {
 						c.Kills = nil
 					}
 					notify(c)
 				}
 			},
-			FSM: func(m *fsm.Store) cluster.StateMachine {
+			WrapFSM: func(m *fsm.Store) cluster.StateMachine {
 				proc.state = m
 				return recordingFSM{m, proc}
 			},
-			Cluster:  func(c *cluster.Config) { n.configureCluster(proc, c) },
-			Gateway:  func(c *wsgateway.Config) { n.configureGateway(c) },
-			Proposer: func(p app.Proposer) app.Proposer { return n.wrapProposer(proc, p) },
+			ClusterConfig: func(c *cluster.Config) { n.configureCluster(proc, c) },
+			GatewayConfig: func(c *wsgateway.Config) { n.configureGateway(c) },
+			WrapProposer:  func(p app.Proposer) app.Proposer { return n.wrapProposer(proc, p) },
 		},
 	}
 	if w.plan.usesRealDisk {
-		opts.Seams.FS = nil
+		opts.Hooks.FS = nil
 	}
 	if n.master != nil {
-		opts.Seams.Salt = n.master
+		opts.Hooks.Salt = n.master
 	}
 	if len(w.nodes) > 1 {
 		for _, other := range w.nodes {

@@ -58,7 +58,7 @@ func (o *operator) requestPlannedStart(p *plannedStart) bool {
 	o.w.history.recordFault("plan", "%s for %s with %s on %s", p.job, o.w.history.formatTime(p.at), p.key, n.name)
 	var got api.PlannedManualStart
 	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.PlanStart(ctx, client.Start{Job: p.job, Key: p.key}, p.at)
+		resp, err := c.PlanStart(ctx, client.Start{Job: p.job, IdempotencyKey: p.key}, p.at)
 		got = resp.Value.PlannedStart
 		return err
 	})

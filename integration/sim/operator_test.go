@@ -43,7 +43,7 @@ func (o *operator) withClient(
 	host := o.w.net.Host(operatorHost)
 	c, err := client.New(client.Config{
 		Addrs: []client.Addr{{URL: "http://" + n.addr("8888")}},
-		Token: o.token, TrustNetwork: true,
+		Token: o.token, AllowTokenOverHTTP: true,
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) },
 	})
 	if err != nil {
@@ -111,7 +111,7 @@ func (o *operator) startJobVia(ev event, pickNode func() *node) {
 		o.w.history.recordFault("start", "%s with %s on %s", job, key, n.name)
 		var run api.Run
 		err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-			resp, err := c.Start(ctx, client.Start{Job: job, Key: key, Machines: subset})
+			resp, err := c.Start(ctx, client.Start{Job: job, IdempotencyKey: key, Machines: subset})
 			run = resp.Value
 			return err
 		})
@@ -180,7 +180,7 @@ func (o *operator) releaseLostHolders() {
 	_ = o.withClient(o.randomNode(), requestTimeout, func(ctx context.Context, c *client.Client) error {
 		running, err := c.Runs(ctx, url.Values{"state": {"running"}}, 100)
 		for i := range running.Items {
-			detail, _ := c.RunGroups(ctx, running.Items[i].ID)
+			detail, _ := c.RunDetail(ctx, running.Items[i].ID)
 			for _, hint := range releaseHint.FindAllStringSubmatch(detail.Value.WaitsFor, -1) {
 				_, err := c.Kill(ctx, hint[1], hint[2:])
 				o.w.history.countEvent("slot-released")
@@ -201,7 +201,7 @@ func (o *operator) runMaintenance(ev event) {
 	case 3:
 		scope, name = "group", "jobs"
 	}
-	span := client.Span{Reason: fmt.Sprintf("window-%d", o.nextID())}
+	span := client.WindowOptions{Reason: fmt.Sprintf("window-%d", o.nextID())}
 	if ev.choice2%2 == 0 {
 		span.For = ev.duration
 	}
@@ -212,7 +212,7 @@ func (o *operator) runMaintenance(ev event) {
 	o.endMaintenance(scope, name)
 }
 
-func (o *operator) startMaintenance(scope, name string, span client.Span) bool {
+func (o *operator) startMaintenance(scope, name string, span client.WindowOptions) bool {
 	n := o.randomNode()
 	o.w.history.recordFault("maintenance", "on %s %s (%s) on %s", scope, name, span.Reason, n.name)
 	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
@@ -241,7 +241,7 @@ func (o *operator) pauseAndResumeJob(ev event) {
 	n := o.randomNode()
 	o.w.history.recordFault("pause-job", "%s (%s) on %s", name, reason, n.name)
 	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-		_, err := c.Pause(ctx, name, client.Span{Reason: reason})
+		_, err := c.Pause(ctx, name, client.WindowOptions{Reason: reason})
 		return err
 	})
 	o.w.history.logf("%s: %v", reason, err)

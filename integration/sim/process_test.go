@@ -157,8 +157,8 @@ type commandProcess struct {
 // PID implements wrapper.Process.
 func (p *commandProcess) PID() int { return p.pid }
 
-// Start implements wrapper.Process.
-func (p *commandProcess) Start() uint64 { return uint64(p.pid) }
+// StartTime implements wrapper.Process.
+func (p *commandProcess) StartTime() uint64 { return uint64(p.pid) }
 
 // Exec implements wrapper.Process. Like the real child process, it checks the deadline just before it starts the
 // command.

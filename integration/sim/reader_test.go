@@ -116,7 +116,7 @@ func (r *readChecker) checkOutputRead(n *node) {
 	}
 	target := histories[r.w.randIntN(len(histories))]
 	exec := r.w.executionsByTarget()[targetKey{target.run, target.machine}]
-	if exec == nil || target.latest.LeftOut > 0 {
+	if exec == nil || target.latest.LeftOutBytes > 0 {
 		return
 	}
 	if proc := n.proc.Load(); proc != nil && hasMissingSegments(proc) {
@@ -134,7 +134,7 @@ func (r *readChecker) checkOutputRead(n *node) {
 	r.w.executions.mu.Lock()
 	written := exec.output
 	r.w.executions.mu.Unlock()
-	if current.latest.LeftOut > 0 {
+	if current.latest.LeftOutBytes > 0 {
 		// Truncated output has gaps, so it is not a prefix of what the command wrote.
 		return
 	}
@@ -145,9 +145,9 @@ func (r *readChecker) checkOutputRead(n *node) {
 	switch {
 	case !bytes.HasPrefix(written, ofCommand):
 		r.w.history.failf("G3", "%s on %s: %s gives output that was not written so", target.run, target.machine, n.name)
-	case uint64(got.Len()) < target.latest.Stored:
+	case uint64(got.Len()) < target.latest.StoredBytes:
 		r.w.history.failf("G6", "%s on %s: %s gives %d bytes, and %d were stored before",
-			target.run, target.machine, n.name, got.Len(), target.latest.Stored)
+			target.run, target.machine, n.name, got.Len(), target.latest.StoredBytes)
 	}
 }
 

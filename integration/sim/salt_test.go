@@ -122,14 +122,14 @@ func (m *saltMaster) beginCall(ctx context.Context, name string, errRate float64
 	return nil
 }
 
-// KeyMarks reports keys that never change. The leader then probes the minions, as it does on a real master.
-func (m *saltMaster) KeyMarks(ctx context.Context, _ string) (saltclient.KeyFingerprints, error) {
+// KeyFingerprints reports keys that never change. The leader then probes the minions, as it does on a real master.
+func (m *saltMaster) KeyFingerprints(ctx context.Context, _ string) (saltclient.KeyFingerprints, error) {
 	marks := map[string]string{}
 	for _, name := range m.node.w.plan.machines {
 		marks[name] = name
 	}
 	_, err := m.Health(ctx)
-	return saltclient.KeyFingerprints{Marks: marks}, err
+	return saltclient.KeyFingerprints{ByMinion: marks}, err
 }
 
 // Resolve implements saltclient.Master.

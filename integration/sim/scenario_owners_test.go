@@ -46,9 +46,9 @@ func (o *operator) request(send func(context.Context, *client.Client) error) {
 func (o *operator) beginStop(s stoppable, length time.Duration) {
 	o.request(func(ctx context.Context, c *client.Client) (err error) {
 		if s.scope == "pause" {
-			_, err = c.Pause(ctx, s.name, client.Span{For: length})
+			_, err = c.Pause(ctx, s.name, client.WindowOptions{For: length})
 		} else {
-			_, err = c.BeginMaintenance(ctx, s.scope, s.name, client.Plan{For: length})
+			_, err = c.BeginMaintenance(ctx, s.scope, s.name, client.MaintenancePlan{For: length})
 		}
 		return err
 	})

@@ -30,7 +30,7 @@ func TestRetrySurvivesLeaderCrashes(t *testing.T) {
 		w.waitFor(20*time.Second, "the first run to fail", func() bool {
 			// Each call reads from a random node, so a second call might return older data.
 			runs := w.runsOfJob("flaky")
-			if len(runs) == 0 || !runs[0].TriedAgain() {
+			if len(runs) == 0 || !runs[0].HasRetry() {
 				return false
 			}
 			due = time.UnixMilli(runs[0].Attempt.RetryMillis)
@@ -45,7 +45,7 @@ func TestRetrySurvivesLeaderCrashes(t *testing.T) {
 		w.waitFor(30*time.Second, "the retry to fail", func() bool {
 			runs := w.runsOfJob("flaky")
 			return len(runs) == 2 && runs[0].State == model.RunFailed && runs[0].Cause == model.CauseRetry &&
-				!runs[0].TriedAgain()
+				!runs[0].HasRetry()
 		})
 		second.start()
 	})
@@ -67,7 +67,7 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 				// This edit makes the job exit with code 1.
 				w.files.editAndWrite(event{choice1: 2 + 64, choice2: 1})
 				w.sleep(5 * time.Second)
-				w.operator.startMaintenance("job", "slow", client.Span{})
+				w.operator.startMaintenance("job", "slow", client.WindowOptions{})
 				w.lastLeader.Load().kill(false)
 				w.sleep(5 * time.Second)
 				if maintenanceEnds {

@@ -63,7 +63,7 @@ func TestPreventedPlannedStartsAreRecorded(t *testing.T) {
 		inMaintenance := w.planDeploy(5 * time.Second)
 		w.planDeploy(20 * time.Second)
 		late := w.planDeploy(100 * time.Second)
-		w.operator.startMaintenance("job", "deploy", client.Span{For: 10 * time.Second})
+		w.operator.startMaintenance("job", "deploy", client.WindowOptions{For: 10 * time.Second})
 		w.sleep(time.Until(inMaintenance.at) + 10*time.Second)
 		w.injectEvent(event{kind: "power-all", duration: 2 * time.Minute})
 		w.waitFor(3*time.Minute, "the late start", func() bool { return w.countStarts("m1") > 0 })

@@ -297,7 +297,7 @@ func TestMaintenancePreventsRebootUntilItBegins(t *testing.T) {
 				w.startOnAllMachines(patchJobName)
 				machine := w.waitForMoment(tt.moment)
 
-				w.operator.startMaintenance("machine", machine, client.Span{Reason: "repair"})
+				w.operator.startMaintenance("machine", machine, client.WindowOptions{Reason: "repair"})
 
 				w.assertPatchResult(firstMachine, tt.wantState, tt.wantText, tt.reboots)
 			})

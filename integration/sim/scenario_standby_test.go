@@ -16,9 +16,9 @@ func TestStandbyWrapperWaitsForStartThatIsDue(t *testing.T) {
 	p.keepsWrapperBinary = true
 	runScenarioPlan(t, p, func(t *testing.T, w *world) {
 		m := w.machineByName("m1")
-		w.operator.startMaintenance("job", "second", client.Span{For: 5 * time.Minute})
+		w.operator.startMaintenance("job", "second", client.WindowOptions{For: 5 * time.Minute})
 		w.waitFor(time.Minute, "the first start", func() bool { return w.countStarts("m1") == 1 })
-		w.operator.startMaintenance("job", "first", client.Span{For: time.Hour})
+		w.operator.startMaintenance("job", "first", client.WindowOptions{For: time.Hour})
 
 		w.waitFor(6*time.Minute, "the second start", func() bool { return w.countStarts("m1") == 2 })
 

@@ -133,7 +133,7 @@ func TestCommandSurvivesHourLongOutage(t *testing.T) {
 		}
 		w.waitFor(time.Minute, "the result", func() bool {
 			got, _ := w.latestTarget("long")
-			return got.State == model.Failed && got.Code == 3 && got.Stored == 200_000
+			return got.State == model.Failed && got.Code == 3 && got.StoredBytes == 200_000
 		})
 	})
 }
@@ -153,7 +153,7 @@ func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
 		first.kill(false)
 		w.waitFor(3*time.Minute, "the result", func() bool {
 			got, _ := w.latestTarget("long")
-			return got.State == model.OK && got.Stored == 5000 && !got.Replaced
+			return got.State == model.OK && got.StoredBytes == 5000 && !got.AssumptionReplaced
 		})
 		first.start()
 	})
@@ -181,7 +181,7 @@ func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
 		w.waitFor(time.Minute, "both machines to be done", func() bool {
 			done := 0
 			for _, target := range w.commits.targetHistories() {
-				if target.latest.State == model.OK && target.latest.Stored == 5000 {
+				if target.latest.State == model.OK && target.latest.StoredBytes == 5000 {
 					done++
 				}
 			}
@@ -205,14 +205,14 @@ func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
 		w.onGrant.Store(&pauseOnce)
 		w.operator.startJob(event{kind: "start"})
 		w.sleep(90 * time.Second)
-		if got, ok := w.latestTarget("late"); !ok || got.State != model.Lost || !got.Presumed {
+		if got, ok := w.latestTarget("late"); !ok || got.State != model.Lost || !got.Assumed {
 			t.Errorf("target after 90 s = %+v, want presumed lost", got)
 		}
 		w.net.Resume("m1")
 		w.machineByName("m1").gate.open()
 		w.waitFor(30*time.Second, "the wrapper's report", func() bool {
 			got, _ := w.latestTarget("late")
-			return got.State == model.NotStarted && !got.Presumed && got.Replaced
+			return got.State == model.NotStarted && !got.Assumed && got.AssumptionReplaced
 		})
 		if n := len(w.executionsByTarget()); n != 0 {
 			t.Errorf("%d commands were executed, want 0", n)
@@ -237,7 +237,7 @@ func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
 		w.waitFor(2*time.Minute, "silence to become an outcome",
 			func() bool { return target().State == model.Lost })
 		w.net.HealAll()
-		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
+		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Reconnected }) {
 			return
 		}
 		w.operator.startJob(event{kind: "start"})
@@ -245,14 +245,14 @@ func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
 			t.Errorf("got %d runs while the first may still be running, want 1", n)
 		}
 		w.sleep(2 * time.Minute)
-		if !target().Back {
+		if !target().Reconnected {
 			t.Error("Back was cleared although the wrapper is still reporting")
 		}
 		m.reboot(time.Second)
 		rebootedAt := time.Now()
-		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
+		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Reconnected })
 		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != model.Lost ||
-			!target().Presumed {
+			!target().Assumed {
 			t.Errorf("after %s: target = %+v, want presumed lost after at least 50s", d, target())
 		}
 		w.operator.startJob(event{kind: "start"})
@@ -361,7 +361,7 @@ func TestKillReachesCommand(t *testing.T) {
 					return
 				}
 				// Maintenance does not affect running commands.
-				w.operator.startMaintenance("all", "", client.Span{})
+				w.operator.startMaintenance("all", "", client.WindowOptions{})
 				m := w.machineByName("m1")
 				if partitioned {
 					w.forEachNodePath(m, w.net.CutBoth)
@@ -381,7 +381,7 @@ func TestKillReachesCommand(t *testing.T) {
 				}
 				w.waitFor(timeout+time.Second, "the end of the command", func() bool {
 					got, _ := w.latestTarget("long")
-					return got.State == model.Killed && got.Code == 143 && !got.Presumed
+					return got.State == model.Killed && got.Code == 143 && !got.Assumed
 				})
 				for _, exec := range w.executionsByTarget() {
 					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
@@ -407,7 +407,7 @@ func TestKillWithoutNotificationArrivesWithHeartbeat(t *testing.T) {
 		w.operator.killRun(event{choice2: 1})
 		w.waitFor(10*time.Second, "the end of the command", func() bool {
 			got, _ := w.latestTarget("quiet")
-			return got.State == model.Killed && !got.Presumed
+			return got.State == model.Killed && !got.Assumed
 		})
 	})
 }
@@ -469,7 +469,8 @@ func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
 			n := w.nodes[i%3]
 			err := w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) (err error) {
 				if enable {
-					_, err = c.MaintenanceOn(ctx, "machine", "m2", client.Span{Reason: fmt.Sprintf("window-%d", i)})
+					_, err = c.MaintenanceOn(ctx, "machine", "m2",
+						client.WindowOptions{Reason: fmt.Sprintf("window-%d", i)})
 				} else {
 					_, err = c.MaintenanceOff(ctx, "machine", "m2", false)
 				}

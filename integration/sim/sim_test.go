@@ -221,7 +221,9 @@ func (w *world) quiesce() bool {
 	}
 	w.sleep(15 * time.Second)
 	if !w.waitFor(60*time.Second, "the last maintenance",
-		func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: lastMaintenanceReason}) }) {
+		func() bool {
+			return w.operator.startMaintenance("all", "", client.WindowOptions{Reason: lastMaintenanceReason})
+		}) {
 		return false
 	}
 	rolloutTime := time.Duration(len(w.plan.traits)) * 2 * rebootTimeout

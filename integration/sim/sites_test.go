@@ -278,7 +278,7 @@ func (s *sites) flapLinkEvery(n, other *node, down, up time.Duration) {
 // pauseTicks pauses the job "tick" through the node n, and lets its last wrappers finish.
 func (s *sites) pauseTicks(n *node) {
 	err := s.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-		_, err := c.Pause(ctx, "tick", client.Span{})
+		_, err := c.Pause(ctx, "tick", client.WindowOptions{})
 		return err
 	})
 	if err != nil {
@@ -298,7 +298,7 @@ func (s *sites) runNoisyJob() {
 	}
 	s.waitFor(time.Minute, "the output of noisy", func() bool {
 		target, _ := s.latestTarget("noisy")
-		s.backlogBytes = int(target.Stored)
+		s.backlogBytes = int(target.StoredBytes)
 		return target.State == model.OK
 	})
 }
@@ -339,7 +339,7 @@ func (s *sites) canLoseNode() (canLose bool) {
 			s.history.logf("%s says that the cluster can lose %d", n.name, resp.Value.CanLose)
 			for i := range resp.Value.Members {
 				m := &resp.Value.Members[i]
-				s.history.logf("  %s is %s %s", m.Name, m.State, m.Stuck)
+				s.history.logf("  %s is %s %s", m.Name, m.State, m.UnfitReason)
 			}
 			if slices.ContainsFunc(resp.Value.Members, func(m api.ClusterMember) bool { return m.Diverged }) {
 				s.history.failf("replicas", "%s says that a state differs: %+v", n.name, resp.Value.Members)

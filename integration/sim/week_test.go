@@ -84,7 +84,7 @@ func (w *world) limitFeed(encoded []byte) []byte {
 	if !ok {
 		return encoded
 	}
-	retain.Feed = w.plan.feedBytes
+	retain.MaxFeedBytes = w.plan.feedBytes
 	encoded, err := fsm.Encode(envelope, retain)
 	if err != nil {
 		w.t.Error(err)

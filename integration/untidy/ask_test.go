@@ -27,13 +27,15 @@ type askedNode struct {
 }
 
 func (n askedNode) Read(context.Context, bool) (summary.View, error) { return n.w.store.View(), nil }
-func (askedNode) Source(string, model.Digest) string                 { return "" }
+func (askedNode) JobSource(string, model.Digest) string              { return "" }
 
 func (askedNode) Output(context.Context, model.TargetRef) (summary.Output, error) {
 	return nil, fs.ErrNotExist
 }
 
-func (askedNode) Scan(context.Context, *grep.ScanRequest) (unreadable int, err error) { return 0, nil }
+func (askedNode) ScanOutput(context.Context, *grep.ScanRequest) (unreadable int, err error) {
+	return 0, nil
+}
 
 func (n askedNode) Describe(descs chan<- *prometheus.Desc) { jobmetrics.Describe(descs) }
 func (n askedNode) Collect(out chan<- prometheus.Metric) {
@@ -97,7 +99,7 @@ func (w *world) findFailingJobsInMetrics(node askedNode) map[string]bool {
 // countFailedStarts returns how many of the job's starts have failed or were killed, according to each view.
 func (w *world) countFailedStarts(s *summary.Summarizer, job string) map[string]int {
 	counts := map[string]int{"the report": 0, "the list of runs": 0}
-	query := summary.RunQuery{Job: job, LastAttempts: true}
+	query := summary.RunQuery{Job: job, OmitRetried: true}
 	report, err := s.FailedRuns(w.t.Context(), query)
 	w.check(err)
 	for _, group := range report.Groups {

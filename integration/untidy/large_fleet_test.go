@@ -47,10 +47,12 @@ func BenchmarkUnsteadyFleet(b *testing.B) {
 
 // runOnFleet runs the first job on all machines at once, and then lets the leader report for five minutes.
 func (w *world) runOnFleet(fleet []string, failPercent int) {
-	started, err := w.commit(&fsm.StartRun{Request: model.StartRequest{Job: w.jobs[0].name, Key: w.now.String()}})
+	started, err := w.commit(&fsm.StartRun{Request: model.StartRequest{
+		Job: w.jobs[0].name, IdempotencyKey: w.now.String(),
+	}})
 	w.check(err)
 	run := started.(fsm.RunStarted).Run
-	_, err = w.commit(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: fleet})
+	_, err = w.commit(&fsm.SetTargets{Run: run, ListID: "1", Last: true, Machines: fleet})
 	w.check(err)
 	launched, err := w.commit(&fsm.LaunchBatch{Run: run})
 	w.check(err)
@@ -64,7 +66,7 @@ func (w *world) runOnFleet(fleet []string, failPercent int) {
 			result.Code = 1
 		}
 		commands = append(commands,
-			&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}},
+			&fsm.StartTarget{Request: model.GrantRequest{Ref: ref, Nonce: nonce, RequestNum: 1, Wrapper: wrapper}},
 			&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: []model.Update{result}}}})
 	}
 	for batch := range slices.Chunk(commands, 1000) {

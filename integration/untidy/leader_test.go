@@ -63,7 +63,7 @@ func (w *world) lead() {
 	w.claimTicks()
 
 	nowMillis := w.wall().UnixMilli()
-	if due, _ := w.store.View().Retries(nowMillis, noLimit); len(due) > 0 {
+	if due, _ := w.store.View().DueRetries(nowMillis, noLimit); len(due) > 0 {
 		w.mustApply(&fsm.RetryRuns{Runs: due})
 	}
 	w.store.View().CatchUpCandidates(nowMillis, func(job string, machines []string) {
@@ -150,7 +150,7 @@ func (w *world) onlyLostCommand(job *jobHistory) (command *period) {
 
 // advanceRun sets the run's machines, or launches its next batch.
 func (w *world) advanceRun(r *run) {
-	if r.seen.State == model.RunClaimed && w.store.View().Held(r.num) == nil && w.chance(80) {
+	if r.seen.State == model.RunClaimed && w.store.View().BlockingRun(r.num) == nil && w.chance(80) {
 		w.matchMachines(r)
 	}
 	counts := r.seen.Counts
@@ -208,10 +208,10 @@ func (w *world) matchMachines(r *run) {
 		return
 	}
 
-	command := &fsm.SetTargets{Run: r.num, Attempt: fmt.Sprint(w.index), Last: true, Machines: machines}
+	command := &fsm.SetTargets{Run: r.num, ListID: fmt.Sprint(w.index), Last: true, Machines: machines}
 	for i, name := range machines {
 		if needsPing && w.machines[name].isOff(w.now) {
-			command.Down = append(command.Down, i)
+			command.DownIndexes = append(command.DownIndexes, i)
 		}
 	}
 	r.matched = machines
@@ -245,8 +245,8 @@ func (w *world) startWrapper(r *run, launch model.LaunchID, ref model.TargetRef,
 
 	isGranted := false
 	info := model.WrapperInfo{Launch: launch, Machine: m.name, BootID: "boot"}
-	request := model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: info}
-	w.apply(&fsm.StartTarget{Ask: request}, func(result any) { isGranted = result.(fsm.GrantResult).Granted })
+	request := model.GrantRequest{Ref: ref, Nonce: nonce, RequestNum: 1, Wrapper: info}
+	w.apply(&fsm.StartTarget{Request: request}, func(result any) { isGranted = result.(fsm.GrantResult).Granted })
 	if !isGranted {
 		return
 	}

@@ -90,7 +90,7 @@ func (w *world) rerunFailed(job *jobHistory) {
 }
 
 func (w *world) request(job *jobHistory, request model.StartRequest) {
-	request.Key = fmt.Sprint(w.index)
+	request.IdempotencyKey = fmt.Sprint(w.index)
 	if job.keysAt(w.now).hasParameters && w.chance(50) {
 		request.Parameters = map[string]string{"VERSION": "beta"}
 	}
@@ -114,7 +114,7 @@ func (w *world) mark(job *jobHistory) {
 }
 
 func (w *world) unmark(job *jobHistory) {
-	w.apply(&fsm.MarkKnown{Job: job.name, Off: true}, func(any) {
+	w.apply(&fsm.MarkKnown{Job: job.name, Unmark: true}, func(any) {
 		w.endMarks(job)
 		w.recordAction(job, "removes the mark")
 	})
@@ -186,7 +186,7 @@ func (w *world) liftWindow(*jobHistory) {
 
 func (w *world) lift(lifted *window) {
 	stored := lifted.stored()
-	w.apply(&fsm.LiftWindow{Scope: stored.Scope, Name: stored.Name, Pause: stored.Pause, Force: true}, func(any) {
+	w.apply(&fsm.LiftWindow{Scope: stored.Scope, Name: stored.Name, Pause: stored.Pause, AnyOwner: true}, func(any) {
 		w.endWindowsLike(lifted)
 		w.note("", "* the operator lifts %+v", *lifted)
 	})

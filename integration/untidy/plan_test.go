@@ -106,22 +106,22 @@ func newJobKeys(d dice, fleet []string) jobKeys {
 func (keys *jobKeys) definition(name string) *model.Job {
 	job := &model.Job{
 		Name: name, Group: name, Command: "work", Targets: keys.targets, TargetType: "list",
-		UseWrapper: true, Start: model.StartClaim, OutputLimit: 1 << 20,
+		UseWrapper: true, StartMode: model.StartClaim, OutputLimit: 1 << 20,
 		Schedule: model.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 
-		NumberOfTargets: keys.numberOfTargets,
-		Batch:           model.Batch{Size: keys.batchSize},
-		StopAfter:       model.MachineLimit{Machines: keys.stopAfterFailures},
-		Unreachable:     model.Share(keys.unreachablePercent * 100),
-		Success:         model.Share(keys.successPercent % 100 * 100),
-		Retry:           model.Retry{Times: keys.retries, Delay: keys.retryDelay, Lost: keys.retriesLost},
-		CatchUp:         keys.catchUp,
-		Timeout:         keys.timeout,
-		After:           keys.after,
-		AfterFailure:    keys.afterFailure,
-		Notify:          keys.channels,
-		NotifyAfter:     keys.notifyAfter,
-		FinishWithin:    keys.finishWithin,
+		NumberOfTargets:   keys.numberOfTargets,
+		Batch:             model.Batch{Size: keys.batchSize},
+		StopAfterFailures: model.MachineLimit{Machines: keys.stopAfterFailures},
+		MaxUnreachable:    model.Share(keys.unreachablePercent * 100),
+		MinSuccess:        model.Share(keys.successPercent % 100 * 100),
+		Retry:             model.Retry{Times: keys.retries, Delay: keys.retryDelay, IncludesLost: keys.retriesLost},
+		CatchUp:           keys.catchUp,
+		Timeout:           keys.timeout,
+		After:             keys.after,
+		AfterFailure:      keys.afterFailure,
+		Notify:            keys.channels,
+		NotifyAfter:       keys.notifyAfter,
+		FinishWithin:      keys.finishWithin,
 	}
 	switch {
 	case keys.every == 0:
@@ -135,9 +135,9 @@ func (keys *jobKeys) definition(name string) *model.Job {
 	case "allow":
 		job.AllowOverlap = true
 	case "machine":
-		job.Overlap = model.OverlapMachine
+		job.OverlapScope = model.OverlapMachine
 	default:
-		job.Queue = keys.overlap
+		job.OverlapAction = keys.overlap
 	}
 	if keys.hasParameters {
 		job.Env = map[string]string{"VERSION": "stable"}

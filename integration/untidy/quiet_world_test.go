@@ -99,7 +99,7 @@ func (s *quietWorld) expectFailingOn(want ...string) {
 
 // startAsPlanned plans a start for a few seconds from now, and makes it when it is due.
 func (s *quietWorld) startAsPlanned(key string) {
-	request := model.StartRequest{Job: "j", Key: key, At: s.wall().Add(stepInterval).Unix()}
+	request := model.StartRequest{Job: "j", IdempotencyKey: key, At: s.wall().Add(stepInterval).Unix()}
 	var id string
 	s.apply(&fsm.StartRun{Request: request}, func(result any) { id = result.(fsm.RunStarted).RunID })
 	s.pass(stepInterval)

@@ -177,7 +177,7 @@ func TestReminderNamesFailureAndHang(t *testing.T) {
 	s.runFor(day)
 	s.expect(4*time.Hour, "failed", "is blocked.*Besides, the job fails on m2")
 
-	s.mustApply(&fsm.ReportProblems{Remind: channelNames[:1]})
+	s.mustApply(&fsm.ReportProblems{RemindChannels: channelNames[:1]})
 
 	s.expect(time.Minute, "^Open for .*: m2, and has been blocked by .* on m1\n")
 }

@@ -61,7 +61,7 @@ func (w *world) deliver() {
 	}
 	box.awaited = map[string]uint64{}
 	w.check(output.NewFeed(w.store, nil).Records(next, func(r sinks.Record) bool {
-		r.Stored = bytes.Clone(r.Stored)
+		r.Encoded = bytes.Clone(r.Encoded)
 		box.records = append(box.records, r)
 		for _, channel := range r.Channels {
 			box.awaited[model.ReaderOfChannel(channel)] = r.Seq
@@ -77,8 +77,8 @@ func (w *world) deliver() {
 	box.world = w
 	box.finish = cancel
 	forwarder := &delivery.EventForwarder{
-		Cluster: "untidy", Node: "node", State: w.store, Feed: box, Outputs: noOutput{},
-		Page: func(string, string) string { return "" }, Log: slog.New(slog.DiscardHandler),
+		ClusterID: "untidy", NodeName: "node", State: w.store, Feed: box, Outputs: noOutput{},
+		PageURL: func(string, string) string { return "" }, Log: slog.New(slog.DiscardHandler),
 	}
 	w.check(forwarder.Lead(ctx, box))
 	if len(box.awaited) > 0 {
@@ -105,8 +105,8 @@ func (b *mailbox) Records(from uint64, yield func(sinks.Record) bool) error {
 	return nil
 }
 
-// Moved implements sinks.RecordFeed. The feed doesn't change while the forwarder runs.
-func (*mailbox) Moved() <-chan struct{} { return nil }
+// Changed implements sinks.RecordFeed. The feed doesn't change while the forwarder runs.
+func (*mailbox) Changed() <-chan struct{} { return nil }
 
 // Propose implements commit.TermProposer. It stops the forwarder once all cursors have passed the awaited events.
 func (b *mailbox) Propose(_ context.Context, _ cluster.Priority, command fsm.Command) (any, error) {
@@ -165,6 +165,6 @@ func (b *mailbox) receive(conn net.Conn) error {
 // noOutput implements sinks.OutputStore for commands that print nothing.
 type noOutput struct{}
 
-func (noOutput) Output(model.TargetRef, int64, []byte) (int, error) { return 0, io.EOF }
+func (noOutput) ReadOutput(model.TargetRef, int64, []byte) (int, error) { return 0, io.EOF }
 
 func (noOutput) Gaps(model.TargetRef) ([]model.OutputGap, error) { return nil, nil }

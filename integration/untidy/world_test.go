@@ -80,7 +80,7 @@ type diaryLine struct {
 func newWorld(t testing.TB, seed uint64, when upgrade) *world {
 	w := &world{t: t, dice: dice{rand.New(rand.NewPCG(seed, 9))}, term: 1, nextRun: 1, upgradeAt: never}
 	w.ticksEnd = busySpan
-	w.storeOptions = fsm.Options{FS: crashfs.New(1), Dir: "/data", PackAtOnce: w.chance(20)}
+	w.storeOptions = fsm.Options{FS: crashfs.New(1), Dir: "/data", CompactRunsAtOnce: w.chance(20)}
 	w.store = fsm.New(w.storeOptions)
 	w.machines = map[string]*machine{"steady": {name: "steady"}}
 	for i := range fleetSize {

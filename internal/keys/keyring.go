@@ -12,8 +12,8 @@ import (
 type Keyring struct {
 	// secrets has one entry for each cluster key, newest first.
 	secrets []derivedSecrets
-	// Exposed reports whether Load found the key file accessible to all users, and restricted it to its owner.
-	Exposed bool
+	// FileWasExposed reports whether Load found the key file accessible to all users, and restricted it to its owner.
+	FileWasExposed bool
 }
 
 // derivedSecrets holds the secrets and CAs derived from one cluster key.

@@ -140,8 +140,8 @@ func validateKeys(keys []Key) error {
 
 // Load reads a key file. If the file is missing, the error wraps fs.ErrNotExist.
 //
-// If the file is accessible to all users, Load changes its mode to 0600 and sets Keyring.Exposed. If the mode can't be
-// changed, the error wraps ErrExposed.
+// If the file is accessible to all users, Load changes its mode to 0600 and sets Keyring.FileWasExposed. If the mode
+// can't be changed, the error wraps ErrExposed.
 func Load(path string) (*Keyring, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -171,7 +171,7 @@ func Load(path string) (*Keyring, error) {
 				"and this node can't change it: %w",
 			ErrExposed, path, info.Mode().Perm(), err)
 	}
-	keyring.Exposed = true
+	keyring.FileWasExposed = true
 	return keyring, nil
 }
 

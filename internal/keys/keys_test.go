@@ -147,7 +147,7 @@ func TestLoadRestrictsFileMode(t *testing.T) {
 	}
 	for _, exposed := range []bool{true, false} {
 		keyring, err := Load(path)
-		if err != nil || keyring.Exposed != exposed {
+		if err != nil || keyring.FileWasExposed != exposed {
 			t.Fatalf("%+v, %v, want exposed %v", keyring, err, exposed)
 		}
 		if info, _ := os.Stat(path); info.Mode().Perm() != 0o600 {

@@ -161,18 +161,21 @@ type Actor struct {
 	Name string
 	// Origin is the source of the request, such as "node sp-1", "unix socket" or a network address.
 	Origin string
-	// Request is the request ID, which is used in logs.
-	Request string
+	// RequestID is the request ID, which is used in logs.
+	RequestID string `cbor:"Request"`
 	// Groups limits the actor to the jobs in these groups. If it is empty, the actor may act on all jobs.
 	Groups []string `cbor:",omitempty"`
 	// TokenHash identifies the token that gave the actor its name. It is zero for other actors.
 	TokenHash Digest `cbor:",omitzero"`
-	// KeyPrefix is put before the actor's idempotency keys when they are stored, so that each caller has its own keys.
-	KeyPrefix string `cbor:",omitempty"`
+	// IdempotencyPrefix is put before the actor's idempotency keys when they are stored, so that each caller has its
+	// own keys.
+	IdempotencyPrefix string `cbor:"KeyPrefix,omitempty"`
 	// CommandID is a random number that is the same each time that one command of the actor is sent, or 0.
 	CommandID uint64 `cbor:",omitempty"`
 }
 
 // Owner identifies the actor on every node and in every session. It is "token NAME", "person NAME" for an account of
 // single sign-on, or "login NAME" for a user of the socket and for anonymous callers.
-func (a Actor) Owner() string { return cmp.Or(strings.TrimSuffix(a.KeyPrefix, " "), "login "+a.Name) }
+func (a Actor) Owner() string {
+	return cmp.Or(strings.TrimSuffix(a.IdempotencyPrefix, " "), "login "+a.Name)
+}

@@ -85,17 +85,18 @@ type Channel struct {
 	URLFile string          `json:"url_file,omitempty"`
 	URLEnv  string          `json:"url_env,omitempty"`
 	Body    json.RawMessage `json:"body,omitempty"` // template for a webhook's request body
-	// Server, Plain, From and To apply to email. Server is the mail server's host:port, and Plain disables TLS.
-	Server string   `json:"server,omitempty"`
-	Plain  bool     `json:"plain,omitempty"`
-	From   string   `json:"from,omitempty"`
-	To     []string `json:"to,omitempty"`
-	// Remind is how often the channel gets its open alerts again, or 0 if it doesn't.
-	Remind time.Duration `json:"remind,omitempty"`
-	// KnownLabel adds a label in Alertmanager to the alerts of jobs that are marked as known.
-	KnownLabel bool `json:"known_label,omitempty"`
+	// Server, DisableTLS, From and To apply to email. Server is the mail server's host:port, and DisableTLS disables
+	// TLS.
+	Server     string   `json:"server,omitempty"`
+	DisableTLS bool     `json:"plain,omitempty"`
+	From       string   `json:"from,omitempty"`
+	To         []string `json:"to,omitempty"`
+	// RemindEvery is how often the channel gets its open alerts again, or 0 if it doesn't.
+	RemindEvery time.Duration `json:"remind,omitempty"`
+	// LabelsKnownFailures adds a label in Alertmanager to the alerts of jobs that are marked as known.
+	LabelsKnownFailures bool `json:"known_label,omitempty"`
 	// Access says how nodes authenticate to the destination. Search servers use the same settings.
-	Access SearchAccess `json:"access,omitzero"`
+	Access DestinationAuth `json:"access,omitzero"`
 }
 
 // The possible values of [Channel.Kind].
@@ -109,5 +110,5 @@ const (
 // released kind must never change.
 func (c *Channel) AcceptsOutput() bool { return c.Kind != ChannelAlertmanager }
 
-// ChannelWords lists the variables that a webhook's body template can use, such as $title.
-var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}
+// WebhookVariables lists the variables that a webhook's body template can use, such as $title.
+var WebhookVariables = []string{"title", "text", "link", "state", "cluster", "id"}

@@ -15,11 +15,11 @@ type Claim struct {
 	// Skip is the reason for skipping the tick, or 0 to request a run. It can be [SkipMissed], [SkipNoLauncher],
 	// [SkipChanged], [SkipOverload] or [SkipRecovered]. The state machine detects the other reasons by itself.
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
-	// Last and Count let one claim skip several consecutive ticks. The claim then covers Count ticks, from Tick to
-	// Last.
-	Last  int64  `cbor:"5,keyasint,omitempty"`
-	Count uint64 `cbor:"6,keyasint,omitempty"`
-	Cause string `cbor:"7,keyasint,omitempty"` // such as CauseTick
+	// LastTick and Count let one claim skip several consecutive ticks. The claim then covers Count ticks, from Tick to
+	// LastTick.
+	LastTick int64  `cbor:"5,keyasint,omitempty"`
+	Count    uint64 `cbor:"6,keyasint,omitempty"`
+	Cause    string `cbor:"7,keyasint,omitempty"` // such as CauseTick
 	// DelayedRun is the number of the job's oldest run that waits because the nodes have too much work, or 0.
 	// Neither it nor a later run counts as hanging.
 	DelayedRun uint64 `cbor:"8,keyasint,omitempty"`
@@ -56,9 +56,9 @@ const (
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the job does not run at the scheduled time, and that this time is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the request came too late, so no run is created. The job has already run or been skipped
-	// for this scheduled time, but the history does not show which.
-	ClaimDecided
+	// ClaimAlreadyDecided means that the request came too late, so no run is created. The job has already run or been
+	// skipped for this scheduled time, but the history does not show which.
+	ClaimAlreadyDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.
 	ClaimStale

@@ -43,10 +43,10 @@ const (
 // Error is an error that is shown to users. It describes the problem and can suggest a fix.
 type Error struct {
 	Code     ErrorCode
-	Message  string    // one sentence in lowercase, without a period
-	Hint     string    // suggested next step, or the allowed values; may be empty
-	Problems []Problem // problems in the configuration files, if any
-	Err      error     // underlying cause; may be nil
+	Message  string       // one sentence in lowercase, without a period
+	Hint     string       // suggested next step, or the allowed values; may be empty
+	Problems []Diagnostic // problems in the configuration files, if any
+	Err      error        // underlying cause; may be nil
 }
 
 // Error returns the message.
@@ -76,8 +76,8 @@ func CodeOf(err error) ErrorCode {
 	return CodeInternal
 }
 
-// Problem is an error, warning or note about the configuration files.
-type Problem struct {
+// Diagnostic is an error, warning or note about the configuration files.
+type Diagnostic struct {
 	File    string `json:"file"`
 	Line    int    `json:"line"`           // 1-based; 0 means the whole file
 	Col     int    `json:"col"`            // 1-based, in bytes
@@ -87,17 +87,18 @@ type Problem struct {
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`   // allowed values, or a suggested replacement
 	Source  string `json:"source,omitempty"` // text of the affected line
-	// Ignored is true if the problem concerns a part of the files that has no effect. A strict check fails on it.
-	Ignored bool `json:"ignored,omitempty"`
-	// Python is true if the problem only points out a difference from the Python Saltpeter, this program's predecessor.
-	Python bool `json:"-"`
-	// Always is true if the job would have the same problem in the Python Saltpeter. It tells users who migrate that
-	// the problem is not new.
-	Always bool `json:"-"`
+	// HasNoEffect is true if the problem concerns a part of the files that has no effect. A strict check fails on it.
+	HasNoEffect bool `json:"ignored,omitempty"`
+	// IsPythonDifference is true if the problem only points out a difference from the IsPythonDifference Saltpeter,
+	// this program's predecessor.
+	IsPythonDifference bool `json:"-"`
+	// AlsoInPython is true if the job would have the same problem in the IsPythonDifference Saltpeter. It tells users
+	// who migrate that the problem is not new.
+	AlsoInPython bool `json:"-"`
 }
 
 // String formats the problem as "file:line:col: level: path: message (hint)".
-func (p Problem) String() string {
+func (p Diagnostic) String() string {
 	var b strings.Builder
 	b.WriteString(p.File)
 	if p.Line > 0 {

@@ -72,18 +72,18 @@ const (
 	EventAlertEnded
 	// EventOutput means that a run has output to send to the notification channels in [Event.Channels]. One event
 	// covers all machines that have a confirmed result and printed something. [Event.Counted] counts these machines,
-	// [Event.OK] counts the successful ones, and [Event.Ref] identifies the first. In events from older versions,
+	// [Event.OKCount] counts the successful ones, and [Event.Ref] identifies the first. In events from older versions,
 	// Counted is 0, and only the successful machines are covered.
 	//
-	// A machine that reports its result late gets an event of its own, with [Event.Again] set.
+	// A machine that reports its result late gets an event of its own, with [Event.IsLateResult] set.
 	EventOutput
 	// EventStartPlanned means that a user created a [PlannedStart]. [Event.PlannedStartID] returns its ID, and
-	// [Event.Since] holds the planned time.
+	// [Event.SinceMillis] holds the planned time.
 	EventStartPlanned
 	// EventStartDropped means that a [PlannedStart] did not run on some or all of its machines. The fields are:
 	//
 	//   - [Event.PlannedStartID]: the start's ID
-	//   - [Event.Since]: the planned time
+	//   - [Event.SinceMillis]: the planned time
 	//   - [Event.State]: the start's final state
 	//   - [Event.Text]: the reason
 	//   - [Event.Actor]: the user who planned the start
@@ -157,28 +157,28 @@ type Event struct {
 	Code    int    `cbor:"9,keyasint,omitempty"`  // a machine's exit code; in a run-finished event, 0 if ok, else 1
 	State   string `cbor:"10,keyasint,omitempty"` // name of the target's or run's state
 	Text    string `cbor:"11,keyasint,omitempty"`
-	// OK is the number of targets that succeeded, in a run-finished event.
-	OK int `cbor:"12,keyasint,omitempty"`
+	// OKCount is the number of targets that succeeded, in a run-finished event.
+	OKCount int `cbor:"12,keyasint,omitempty"`
 	// Counted is the number of targets that count toward the run's outcome, in a run-finished event. In a
 	// start-dropped event, it is 0 unless the start has run on some machines. In a config-applied event, it counts
 	// jobs.
 	Counted int    `cbor:"13,keyasint,omitempty"`
 	Actor   string `cbor:"14,keyasint,omitempty"`
-	// Again is true if the machine's real result replaced a result that the leader had assumed.
-	Again bool `cbor:"15,keyasint,omitempty"`
-	// Stored and LeftOut are set in a machine-result event. They count the bytes of output that had been stored and
-	// omitted by then. More output may arrive later, but feed readers must see the same output no matter when they
-	// process the event.
-	Stored  uint64 `cbor:"16,keyasint,omitempty"`
-	LeftOut uint64 `cbor:"17,keyasint,omitempty"`
-	// Request is the ID of the request that caused the event, or empty if no request did.
-	Request string `cbor:"18,keyasint,omitempty"`
+	// IsLateResult is true if the machine's real result replaced a result that the leader had assumed.
+	IsLateResult bool `cbor:"15,keyasint,omitempty"`
+	// StoredBytes and LeftOutBytes are set in a machine-result event. They count the bytes of output that had been
+	// stored and omitted by then. More output may arrive later, but feed readers must see the same output no matter
+	// when they process the event.
+	StoredBytes  uint64 `cbor:"16,keyasint,omitempty"`
+	LeftOutBytes uint64 `cbor:"17,keyasint,omitempty"`
+	// RequestID is the ID of the request that caused the event, or empty if no request did.
+	RequestID string `cbor:"18,keyasint,omitempty"`
 	// RetryMillis is set in a run-finished event if the run will be retried. It holds the time of the retry.
 	RetryMillis int64 `cbor:"19,keyasint,omitempty"`
 	// Channels lists the notification channels that the event is sent to.
 	Channels []string `cbor:"20,keyasint,omitempty"`
-	// Since is the time when an alert began, or the time of a planned start, in Unix milliseconds.
-	Since int64 `cbor:"21,keyasint,omitempty"`
+	// SinceMillis is the time when an alert began, or the time of a planned start, in Unix milliseconds.
+	SinceMillis int64 `cbor:"21,keyasint,omitempty"`
 	// Name says what an alert is about, if that is neither a job nor the whole cluster.
 	Name string `cbor:"22,keyasint,omitempty"`
 	// Success is [SuccessDecidedLater] in a run-finished event. In events from older versions, it is empty, or says
@@ -215,21 +215,22 @@ type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
 	Next uint64 `cbor:"2,keyasint"`
-	// Millis is the time when Next last advanced.
-	Millis int64 `cbor:"3,keyasint,omitempty"`
+	// AdvancedMillis is the time when Next last advanced.
+	AdvancedMillis int64 `cbor:"3,keyasint,omitempty"`
 	// Refused counts the events that the destination rejected permanently. Refusal is the reason for the last
 	// rejection.
 	Refused uint64 `cbor:"4,keyasint,omitempty"`
 	Refusal string `cbor:"5,keyasint,omitempty"`
 	// Dropped counts the events that were deleted before delivery because of the feed_total limit.
 	Dropped uint64 `cbor:"6,keyasint,omitempty"`
-	// Problem describes why delivery is stalled. Since is the time when the problem began, in Unix milliseconds.
-	Problem string `cbor:"7,keyasint,omitempty"`
-	Since   int64  `cbor:"8,keyasint,omitempty"`
+	// StallReason describes why delivery is stalled. StalledMillis is the time when the problem began, in Unix
+	// milliseconds.
+	StallReason   string `cbor:"7,keyasint,omitempty"`
+	StalledMillis int64  `cbor:"8,keyasint,omitempty"`
 	// RefusedMillis is the time when the destination last rejected an event.
 	RefusedMillis int64 `cbor:"9,keyasint,omitempty"`
-	// NotTold holds the sequence numbers of the most recently rejected events.
-	NotTold RecentNumbers `cbor:"10,keyasint,omitempty"`
+	// RefusedSeqs holds the sequence numbers of the most recently rejected events.
+	RefusedSeqs RecentNumbers `cbor:"10,keyasint,omitempty"`
 }
 
 // The names of the change feed readers that don't belong to a notification channel.
@@ -288,15 +289,15 @@ func (n RecentNumbers) Has(number uint64) bool {
 	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
 }
 
-// JobProblems maps a job's name to the reason why the job's events can't be delivered. A feed reader that delivers each
-// job's events separately stores this map, as text, in [FeedReader.Problem].
-type JobProblems map[string]string
+// StallReasons maps a job's name to the reason why the job's events can't be delivered. A feed reader that delivers
+// each job's events separately stores this map, as text, in [FeedReader.StallReason].
+type StallReasons map[string]string
 
-// maxJobProblemsBytes limits the text that [JobProblems.String] returns. [FeedReader.Problem] can't store more.
+// maxJobProblemsBytes limits the text that [StallReasons.String] returns. [FeedReader.StallReason] can't store more.
 const maxJobProblemsBytes = 1000
 
 // String returns one line per job, sorted by job name. It omits the lines that don't fit in the size limit.
-func (p JobProblems) String() string {
+func (p StallReasons) String() string {
 	var lines []string
 	size := 0
 	for _, job := range slices.Sorted(maps.Keys(p)) {
@@ -310,9 +311,9 @@ func (p JobProblems) String() string {
 	return strings.Join(lines, "\n")
 }
 
-// ParseJobProblems parses the output of [JobProblems.String].
-func ParseJobProblems(text string) JobProblems {
-	p := JobProblems{}
+// ParseStallReasons parses the output of [StallReasons.String].
+func ParseStallReasons(text string) StallReasons {
+	p := StallReasons{}
 	for line := range strings.Lines(text) {
 		if job, problem, ok := strings.Cut(strings.TrimSuffix(line, "\n"), "\t"); ok {
 			p[job] = problem

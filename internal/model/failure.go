@@ -13,7 +13,7 @@ func (s TargetState) IsUnsuccessful() bool { return s.Final() && s != OK && !s.I
 func (r *Run) CountsAsFailure(state TargetState) bool {
 	switch state {
 	case Unreachable:
-		return r.Ignored == 0
+		return r.IgnoredUnreachable == 0
 	case Killed:
 		return r.KilledBy == "" || r.EndReason == ReasonReplaced || r.Cause == CauseRetry
 	default:

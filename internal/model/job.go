@@ -52,14 +52,14 @@ type Job struct {
 	// [Job.SplayDelay].
 	Splay time.Duration `json:"splay,omitempty"`
 
-	// Unreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
+	// MaxUnreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
 	// unreachable machine is a failure. With 100%, unreachable machines are always ignored.
-	Unreachable Share `json:"unreachable,omitempty"`
-	// Success is the share of machines that must succeed for the run to succeed. Skipped machines don't count. With 0,
-	// all must succeed.
-	Success Share `json:"success,omitempty"`
-	// StopAfter is the number or share of failed machines at which no more batches are launched.
-	StopAfter MachineLimit `json:"stop_after_failures,omitzero"`
+	MaxUnreachable Share `json:"unreachable,omitempty"`
+	// MinSuccess is the share of machines that must succeed for the run to succeed. Skipped machines don't count. With
+	// 0, all must succeed.
+	MinSuccess Share `json:"success,omitempty"`
+	// StopAfterFailures is the number or share of failed machines at which no more batches are launched.
+	StopAfterFailures MachineLimit `json:"stop_after_failures,omitzero"`
 	// Reboot extends each machine's turn until it has rebooted. It may be nil.
 	Reboot *Reboot `json:"reboot,omitempty"`
 
@@ -85,9 +85,9 @@ type Job struct {
 	// Uses names the resources that the job needs. Each machine holds one slot of each resource for as long as the
 	// command may be running there.
 	Uses []string `json:"uses,omitempty"`
-	// Queue selects what happens when the job is due while its previous run is still active. It is [QueueWait],
+	// OverlapAction selects what happens when the job is due while its previous run is still active. It is [QueueWait],
 	// [QueueReplace], or empty to skip the new run.
-	Queue string `json:"queue,omitempty"`
+	OverlapAction string `json:"queue,omitempty"`
 	// StartWithin is how long a run or a machine may wait for its turn to start, or 0 for no limit.
 	StartWithin time.Duration `json:"start_within,omitempty"`
 
@@ -99,9 +99,9 @@ type Job struct {
 	MisfireGrace time.Duration `json:"misfire_grace"`
 
 	AllowOverlap bool `json:"allow_overlap,omitempty"`
-	// Overlap is [OverlapMachine] to check for overlap on each machine separately. If it is empty, the whole previous
-	// run must have finished.
-	Overlap string `json:"overlap,omitempty"`
+	// OverlapScope is [OverlapMachine] to check for overlap on each machine separately. If it is empty, the whole
+	// previous run must have finished.
+	OverlapScope string `json:"overlap,omitempty"`
 	// Lockfile is the path of the job's lock file. If it is empty, the wrapper uses its default for the job.
 	Lockfile string `json:"lockfile,omitempty"`
 	// WaitForChildren keeps the run active until the command's child processes have closed its output too.
@@ -127,16 +127,16 @@ type Job struct {
 
 	// UseWrapper runs the command under sp_wrapper, the program that supervises it on each machine.
 	UseWrapper      bool   `json:"use_wrapper"`
-	Start           string `json:"start"`        // StartClaim or StartDirect
+	StartMode       string `json:"start"`        // StartClaim or StartDirect
 	WrapperPath     string `json:"wrapper_path"` // see WrapperSearchPaths
 	WrapperLogLevel string `json:"wrapper_loglevel"`
 	WrapperLogDir   string `json:"wrapper_logdir"`
 	// ServerHost is the HOST[:PORT] that wrappers try first to reach the cluster, such as a load balancer.
 	ServerHost string `json:"saltpeter_server_host,omitempty"`
 
-	// Written is the job's YAML mapping as the user wrote it, converted to JSON and including unknown keys. The /config
-	// route shows it.
-	Written json.RawMessage `json:"written,omitempty"`
+	// AsWritten is the job's YAML mapping as the user wrote it, converted to JSON and including unknown keys. The
+	// /config route shows it.
+	AsWritten json.RawMessage `json:"written,omitempty"`
 	// Source is the job's location on the node that read the files, such as "file.yaml:12". It is not encoded, because
 	// inserting a line at the top of a file must not change the digests of all jobs below it.
 	Source string `json:"-"`
@@ -146,11 +146,11 @@ type Job struct {
 // comes from the Python Saltpeter, this program's predecessor.
 const AllowOverlapPhrase = "i know what i am doing!"
 
-// OverlapMachine is the value of [Job.Overlap] that checks each machine separately. A new run then skips the machines
-// on which the previous run is still active, and starts on the others.
+// OverlapMachine is the value of [Job.OverlapScope] that checks each machine separately. A new run then skips the
+// machines on which the previous run is still active, and starts on the others.
 const OverlapMachine = "machine"
 
-// The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
+// The possible values of [Job.OverlapAction], which apply when a job is due while its previous run is still active.
 const (
 	// QueueWait makes the new run wait for the previous run to finish.
 	QueueWait = "wait"
@@ -158,7 +158,7 @@ const (
 	QueueReplace = "replace"
 )
 
-// The possible values of [Job.Start], which selects how a job's command reaches the machine.
+// The possible values of [Job.StartMode], which selects how a job's command reaches the machine.
 const (
 	// StartClaim means that the machine's wrapper asks the cluster for permission to start, and receives the command in
 	// the response. This is the default.
@@ -180,7 +180,7 @@ func (j *Job) Predecessors() []string {
 }
 
 // MayOverlap reports whether a run of the job may start while another is still active.
-func (j *Job) MayOverlap() bool { return j.AllowOverlap || j.Overlap == OverlapMachine }
+func (j *Job) MayOverlap() bool { return j.AllowOverlap || j.OverlapScope == OverlapMachine }
 
 // Schedule specifies when a job is due. It holds the seven cron fields as the user wrote them, their time zone, and the
 // rule for combining day of month with day of week.
@@ -193,24 +193,24 @@ type Schedule struct {
 	Dow      string `json:"dow"` // day of week
 	Year     string `json:"year"`
 	Timezone string `json:"timezone,omitempty"` // IANA name; empty means UTC
-	// MatchAny is true if a day needs to match only one of Dom and Dow, rather than both ("day_match: or").
-	MatchAny bool `json:"match_any,omitempty"`
-	// Written is the text of the job's "schedule" key, if the job uses that short form.
-	Written string `json:"written,omitempty"`
+	// MatchEitherDay is true if a day needs to match only one of Dom and Dow, rather than both ("day_match: or").
+	MatchEitherDay bool `json:"match_any,omitempty"`
+	// AsWritten is the text of the job's "schedule" key, if the job uses that short form.
+	AsWritten string `json:"written,omitempty"`
 
 	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
 	Every string `json:"every,omitempty"`
 	// Except lists the days on which the job is not due. Days from a calendar are in parentheses after its name, as in
 	// "holidays(25 dec,2027-03-26),2026-12-24".
 	Except string `json:"except,omitempty"`
-	// LastWorking reports whether the day-of-month field uses LW (last working day). Job digests include it.
-	LastWorking bool `json:"last_working,omitempty"`
-	// PackedDays reports whether Except contains a compressed list of days.
-	PackedDays bool `json:"packed_days,omitempty"`
+	// UsesLastWorkingDay reports whether the day-of-month field uses LW (last working day). Job digests include it.
+	UsesLastWorkingDay bool `json:"last_working,omitempty"`
+	// HasCompressedDays reports whether Except contains a compressed list of days.
+	HasCompressedDays bool `json:"packed_days,omitempty"`
 
-	// More holds the entries after the first if "schedule" is a list, as one line of seven fields each. It is a string
-	// so that schedules can be compared.
-	More string `json:"more,omitempty"`
+	// ExtraEntries holds the entries after the first if "schedule" is a list, as one line of seven fields each. It is a
+	// string so that schedules can be compared.
+	ExtraEntries string `json:"more,omitempty"`
 }
 
 // Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value
@@ -319,8 +319,8 @@ type SplayProgress struct {
 	BeganMillis int64 `cbor:"1,keyasint,omitempty"`
 	// NextMillis is the time when the next delay ends, or 0 if the current batch has no delays left.
 	NextMillis int64 `cbor:"2,keyasint,omitempty"`
-	// Due is the index of the run's first target whose delay is not over.
-	Due uint32 `cbor:"3,keyasint,omitempty"`
+	// NextTarget is the index of the run's first target whose delay is not over.
+	NextTarget uint32 `cbor:"3,keyasint,omitempty"`
 	// BatchEnd is the index of the first target of the next batch.
 	BatchEnd uint32 `cbor:"4,keyasint,omitempty"`
 }

@@ -6,22 +6,22 @@ type JobStatus struct {
 	Digest Digest
 	// Revision is the configuration revision that introduced this definition.
 	Revision uint64
-	// Mark is how far the job's schedule has got, in Unix seconds. Every scheduled time up to and including Mark has
-	// been run or skipped.
-	Mark int64
-	// Active is the number of runs that a new run would overlap with. These are the unfinished runs, plus any finished
-	// run with a machine that was assumed lost but is still running the command.
-	Active int
+	// DecidedThrough is how far the job's schedule has got, in Unix seconds. Every scheduled time up to and including
+	// DecidedThrough has been run or skipped.
+	DecidedThrough int64
+	// ActiveRuns is the number of runs that a new run would overlap with. These are the unfinished runs, plus any
+	// finished run with a machine that was assumed lost but is still running the command.
+	ActiveRuns int
 	// LastRun is the job's newest run, or nil if no run is in the history.
 	LastRun *Run
-	// LastEnd is the finished run that represents the job's status. It is the newest failed run while the job is
+	// StatusRun is the finished run that represents the job's status. It is the newest failed run while the job is
 	// failing, and otherwise the last run. It is nil if no such run is in the history.
-	LastEnd *Run
+	StatusRun *Run
 	// FailsOn lists the first few machines on which the job has failed and not succeeded since. An empty name means
 	// that the job failed as a whole.
 	FailsOn []string
-	// Failures is the number of consecutive failed runs and missed starts.
-	Failures int
+	// FailureStreak is the number of consecutive failed runs and missed starts.
+	FailureStreak int
 	// LastSuccessMillis is when the job last succeeded as a whole, or 0 if it never did. Either one run succeeded on
 	// all of the job's machines, or a run succeeded on the last machines that were still failing. The field holds the
 	// end of that run, even after the run is deleted.
@@ -30,8 +30,8 @@ type JobStatus struct {
 	// none. It is measured from the run's first launch. Runs that were killed, or in which no command ended, don't
 	// count.
 	LastDurationMillis int64
-	// LastFail is the number of the newest run that did not succeed, or 0 if no such run is in the history.
-	LastFail uint64
+	// LastUnsuccessfulRun is the number of the newest run that did not succeed, or 0 if no such run is in the history.
+	LastUnsuccessfulRun uint64
 	// Paused is the job's pause, or nil if the job is not paused.
 	Paused *Window
 	// Problems lists what is wrong with the job, the worst first.
@@ -48,11 +48,11 @@ type JobStatus struct {
 	SkippedRuns uint64
 	// LastChange is the last change to the job's definition. It is nil if there has been none since fsm.Rules6.
 	LastChange *JobChange
-	// Trimmed reports whether the job has reached the per-job limit on stored runs or skips. If so, its history may be
-	// shorter than that of other jobs.
-	Trimmed bool
-	// AfterMissing lists the jobs in [Job.AfterAll] that must still succeed before this job starts.
-	AfterMissing []string
+	// HistoryTrimmed reports whether the job has reached the per-job limit on stored runs or skips. If so, its history
+	// may be shorter than that of other jobs.
+	HistoryTrimmed bool
+	// PendingPredecessors lists the jobs in [Job.AfterAll] that must still succeed before this job starts.
+	PendingPredecessors []string
 }
 
 // IsFailing reports whether the job has an open problem of any kind.

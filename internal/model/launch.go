@@ -83,27 +83,27 @@ func (u UnreachedError) Error() string {
 // UnstartedError reports that a launch failed permanently on some machines, because they can't start a wrapper.
 // Retrying on those machines would not help.
 type UnstartedError struct {
-	// Why maps each machine that can't start a wrapper to the reason.
-	Why map[string]string
-	// Rest is the temporary error that prevented starts on other machines, or nil.
-	Rest error
+	// Reasons maps each machine that can't start a wrapper to the reason.
+	Reasons map[string]string
+	// TemporaryErr is the temporary error that prevented starts on other machines, or nil.
+	TemporaryErr error
 }
 
 func (u *UnstartedError) Error() string {
-	if u.Rest != nil {
-		return u.Rest.Error()
+	if u.TemporaryErr != nil {
+		return u.TemporaryErr.Error()
 	}
-	return fmt.Sprintf("%d machines can't start a wrapper", len(u.Why))
+	return fmt.Sprintf("%d machines can't start a wrapper", len(u.Reasons))
 }
 
 // WrapperlessResult is a machine's result for a command that ran without the wrapper.
 type WrapperlessResult struct {
 	Machine string
 	Output  []byte
-	// LeftOut is the number of bytes that were cut from the end of the output because of the job's output limit.
-	LeftOut  int
-	Code     int // exit code, or -n for signal n
-	TimedOut bool
+	// LeftOutBytes is the number of bytes that were cut from the end of the output because of the job's output limit.
+	LeftOutBytes int
+	Code         int // exit code, or -n for signal n
+	TimedOut     bool
 	// Declined reports that the machine did not run the command and never will.
 	Declined bool
 	// Text explains why the command could not be run. It may be empty.

@@ -3,9 +3,10 @@ package model
 // StartRequest is a request for a manual run.
 type StartRequest struct {
 	Job string `cbor:"1,keyasint"`
-	// Key is an idempotency key. For 24 hours, a request of the same caller with the same key returns the same run.
-	Key  string `cbor:"2,keyasint,omitempty"`
-	Note string `cbor:"3,keyasint,omitempty"`
+	// IdempotencyKey is an idempotency key. For 24 hours, a request of the same caller with the same key returns the
+	// same run.
+	IdempotencyKey string `cbor:"2,keyasint,omitempty"`
+	Note           string `cbor:"3,keyasint,omitempty"`
 	// Machines limits the run to these machines. If it is empty, the run uses all machines that the job matches.
 	Machines []string `cbor:"4,keyasint,omitempty"`
 	// Parent is the ID of the run that the new run repeats, if any.

@@ -92,11 +92,11 @@ func TestWindowEndsWhenExpiredOrCanceled(t *testing.T) {
 			t.Errorf("ActiveAt(%d) = %v, want the opposite", at, !want)
 		}
 	}
-	w.OffMillis = 15
+	w.CanceledMillis = 15
 	if w.ActiveAt(15) || !w.ActiveAt(14) {
 		t.Error("window canceled at 15: want it active at 14 and inactive at 15")
 	}
-	w.OffMillis = 30
+	w.CanceledMillis = 30
 	if w.End() != 20 {
 		t.Errorf("End() = %d for a window canceled after it expired, want 20", w.End())
 	}

@@ -7,14 +7,14 @@ type JobProblem struct {
 	// Run is the ID of the newest run that failed, is late, or blocks the job's starts. It is empty for a start that
 	// no node made in time.
 	Run string `cbor:"2,keyasint,omitempty"`
-	// Count is the number of affected machines. It is 0 if the problem concerns the job as a whole.
-	Count int `cbor:"3,keyasint,omitempty"`
+	// MachineCount is the number of affected machines. It is 0 if the problem concerns the job as a whole.
+	MachineCount int `cbor:"3,keyasint,omitempty"`
 	// Machines lists the first few of them. Those that have not been reported come first.
 	Machines []ProblemMachine `cbor:"4,keyasint,omitempty"`
-	// New is the number of affected machines that have not been reported.
-	New int `cbor:"5,keyasint,omitempty"`
-	// Canceled is the number of affected machines that never started, because the run was stopped.
-	Canceled int `cbor:"6,keyasint,omitempty"`
+	// UnreportedCount is the number of affected machines that have not been reported.
+	UnreportedCount int `cbor:"5,keyasint,omitempty"`
+	// CanceledCount is the number of affected machines that never started, because the run was stopped.
+	CanceledCount int `cbor:"6,keyasint,omitempty"`
 	// Blocked is true if Run hangs on the machines, or blocks starts because they are lost.
 	Blocked bool `cbor:"7,keyasint,omitempty"`
 	// Known is true if a user's mark covers all of the problem (see [KnownFailure]).
@@ -60,27 +60,29 @@ type ProblemReport struct {
 	// Ended lists the first few machines whose problems have ended since the last report. EndedCount counts all.
 	Ended      []ProblemMachine `cbor:"2,keyasint,omitempty"`
 	EndedCount int              `cbor:"3,keyasint,omitempty"`
-	// Update is true if the event reports no new problem, only that some have ended.
-	Update bool `cbor:"4,keyasint,omitempty"`
+	// HasOnlyEnded is true if the event reports no new problem, only that some have ended.
+	HasOnlyEnded bool `cbor:"4,keyasint,omitempty"`
 	// Unsteady is true if the job changes so often that it is reported in summaries.
 	Unsteady bool `cbor:"5,keyasint,omitempty"`
 	// Settled is true in the report that ends those summaries.
 	Settled bool `cbor:"6,keyasint,omitempty"`
-	// Reminder is true if the event repeats an open alert for a channel with [Channel.Remind].
+	// Reminder is true if the event repeats an open alert for a channel with [Channel.RemindEvery].
 	Reminder bool `cbor:"7,keyasint,omitempty"`
 	// AlertGroup is the job's group when the alert began. Alertmanager would take another group for another alert.
 	AlertGroup string `cbor:"8,keyasint,omitempty"`
 	// Others describes the job's open problems of other kinds, and Suspended the failures that maintenance suspends.
 	Others    []JobProblem `cbor:"9,keyasint,omitempty"`
 	Suspended JobProblem   `cbor:"10,keyasint,omitzero"`
-	// News identifies the newest report that has added a problem to the alert. It is 0 while the job has no problems
-	// but marked ones and those of the alert's first report. EndedNews is the last value that it had before.
-	News      uint64 `cbor:"11,keyasint,omitempty"`
-	EndedNews uint64 `cbor:"12,keyasint,omitempty"`
-	// WasMarked is true if a user's mark has covered all of the job's problems at some time since the alert began.
-	WasMarked bool `cbor:"13,keyasint,omitempty"`
-	// PastNews identifies this report if it adds only problems that have already ended. It leaves News as it is.
-	PastNews uint64 `cbor:"14,keyasint,omitempty"`
+	// LastAdditionID identifies the newest report that has added a problem to the alert. It is 0 while the job has no
+	// problems but marked ones and those of the alert's first report. EndedAdditionID is the last value that it had
+	// before.
+	LastAdditionID  uint64 `cbor:"11,keyasint,omitempty"`
+	EndedAdditionID uint64 `cbor:"12,keyasint,omitempty"`
+	// WasMarkedKnown is true if a user's mark has covered all of the job's problems at some time since the alert began.
+	WasMarkedKnown bool `cbor:"13,keyasint,omitempty"`
+	// PastAdditionID identifies this report if it adds only problems that have already ended. It leaves LastAdditionID
+	// as it is.
+	PastAdditionID uint64 `cbor:"14,keyasint,omitempty"`
 	// JobRemoved is true if the report has new problems of a job that was removed. No recovery follows it.
 	JobRemoved bool `cbor:"15,keyasint,omitempty"`
 }

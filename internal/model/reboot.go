@@ -39,8 +39,8 @@ type RebootProgress struct {
 	State TargetState `cbor:"4,keyasint,omitempty"`
 	// SinceMillis is the time of the reboot's grant, or until then the end of the job's command.
 	SinceMillis int64 `cbor:"5,keyasint,omitempty"`
-	// InitStart is the [WrapperInfo.InitStart] of the job's command.
-	InitStart string `cbor:"6,keyasint,omitempty"`
+	// PID1Start is the [WrapperInfo.PID1Start] of the job's command.
+	PID1Start string `cbor:"6,keyasint,omitempty"`
 	HasBooted bool   `cbor:"7,keyasint,omitempty"`
 	// SeqOffset and MillisOffset place the output of the step's wrapper after the target's earlier output.
 	SeqOffset    uint64 `cbor:"8,keyasint,omitempty"`
@@ -50,5 +50,5 @@ type RebootProgress struct {
 	Text string `cbor:"11,keyasint,omitempty"`
 }
 
-// UnknownInitStart is the [WrapperInfo.InitStart] of a wrapper that can't see PID 1.
-const UnknownInitStart = "unknown"
+// UnknownPID1Start is the [WrapperInfo.PID1Start] of a wrapper that can't see PID 1.
+const UnknownPID1Start = "unknown"

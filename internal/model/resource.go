@@ -8,10 +8,10 @@ import (
 // Resource limits how many commands may use something, such as a database, at the same time. A resource has a number of
 // slots, and each command that uses the resource holds one.
 type Resource struct {
-	// Most is the number of slots.
-	Most int `json:"most"`
-	// Each reports whether the limit applies to each machine separately, rather than to the whole cluster.
-	Each bool `json:"each,omitempty"`
+	// Slots is the number of slots.
+	Slots int `json:"most"`
+	// PerMachine reports whether the limit applies to each machine separately, rather than to the whole cluster.
+	PerMachine bool `json:"each,omitempty"`
 }
 
 // AllJobsResource is the name of a special resource that every job uses without listing it. Its slots limit the total

@@ -21,8 +21,9 @@ type Revision struct {
 	Files []string `cbor:"10,keyasint,omitempty"`
 }
 
-// PastRevision summarizes one revision in the configuration history. Despite the name, the active revision has one too.
-type PastRevision struct {
+// RevisionSummary summarizes one revision in the configuration history. Despite the name, the active revision has one
+// too.
+type RevisionSummary struct {
 	Number      uint64 `cbor:"1,keyasint"`
 	Millis      int64  `cbor:"2,keyasint"`
 	Actor       string `cbor:"3,keyasint,omitempty"`

@@ -22,11 +22,11 @@ type Run struct {
 
 	// Tick is the run's scheduled time in Unix seconds, or 0 for a manual run.
 	Tick int64 `cbor:"7,keyasint,omitempty"`
-	// Key, Note and Machines come from the request for a manual run. They are its idempotency key, the user's note, and
-	// the machines to run on. If Machines is empty, the run uses all machines that the job matches.
-	Key      string   `cbor:"8,keyasint,omitempty"`
-	Note     string   `cbor:"9,keyasint,omitempty"`
-	Machines []string `cbor:"10,keyasint,omitempty"`
+	// IdempotencyKey, Note and Machines come from the request for a manual run. They are its idempotency key, the
+	// user's note, and the machines to run on. If Machines is empty, the run uses all machines that the job matches.
+	IdempotencyKey string   `cbor:"8,keyasint,omitempty"`
+	Note           string   `cbor:"9,keyasint,omitempty"`
+	Machines       []string `cbor:"10,keyasint,omitempty"`
 	// Actor is the user who started the run, or "schedule".
 	Actor string `cbor:"11,keyasint,omitempty"`
 	// Origin is the node, socket or address from which the run was started.
@@ -36,9 +36,9 @@ type Run struct {
 	Parent string `cbor:"13,keyasint,omitempty"`
 	// Cause is one of the Cause constants, such as [CauseTick].
 	Cause string `cbor:"14,keyasint,omitempty"`
-	// Followed reports whether this run's success has been passed on to the jobs that depend on this job (see
+	// SuccessPropagated reports whether this run's success has been passed on to the jobs that depend on this job (see
 	// [Job.After]). It is true even if there are no such jobs, except in runs from before fsm.Rules3.
-	Followed bool `cbor:"38,keyasint,omitempty"`
+	SuccessPropagated bool `cbor:"38,keyasint,omitempty"`
 	// Parameters holds the parameter values of a manual run. Retries use the same values.
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
 	// Command is the beginning of the command, for a run of spctl exec. The command of a regular job is in the job's
@@ -50,9 +50,9 @@ type Run struct {
 	// OutputNotRestored reports that the run was restored from a backup that lacked its output. Versions before
 	// fsm.Rules5 don't record this.
 	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
-	// After is set on a retry or rerun whose original run was triggered by another job. It holds the ID of that job's
-	// run. Use [Run.TriggeringRunID] to read it.
-	After string `cbor:"48,keyasint,omitempty"`
+	// OriginalTrigger is set on a retry or rerun whose original run was triggered by another job. It holds the ID of
+	// that job's run. Use [Run.TriggeringRunID] to read it.
+	OriginalTrigger string `cbor:"48,keyasint,omitempty"`
 	// PlannedMillis and PlannedFor are set if the run comes from a [PlannedStart]. PlannedMillis is when the user made
 	// the request. PlannedFor is the requested start time, in Unix seconds.
 	PlannedMillis int64 `cbor:"52,keyasint,omitempty"`
@@ -77,9 +77,9 @@ type Run struct {
 	Term          uint64     `cbor:"18,keyasint,omitempty"` // the Raft term in which the run was created
 	Counts        Counts     `cbor:"-"`
 	Batches       []RunBatch `cbor:"19,keyasint,omitempty"`
-	// Ignored is the number of unreachable machines that don't count as failed because of [Job.Unreachable]. It is set
-	// when the run finishes.
-	Ignored int `cbor:"35,keyasint,omitempty"`
+	// IgnoredUnreachable is the number of unreachable machines that don't count as failed because of
+	// [Job.MaxUnreachable]. It is set when the run finishes.
+	IgnoredUnreachable int `cbor:"35,keyasint,omitempty"`
 	// Text explains why the run ended without targets. If the job tolerates failed machines, Text explains the run's
 	// outcome.
 	Text string `cbor:"20,keyasint,omitempty"`
@@ -87,9 +87,9 @@ type Run struct {
 	EndReason    EndReason `cbor:"41,keyasint,omitempty"`
 	KilledBy     string    `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
 	KilledMillis int64     `cbor:"22,keyasint,omitempty"`
-	// Backs counts the machines that were assumed lost, but reconnected and are still running the command. While it is
-	// positive, overlap checks treat the run as active.
-	Backs int `cbor:"23,keyasint,omitempty"`
+	// ReconnectedTargets counts the machines that were assumed lost, but reconnected and are still running the command.
+	// While it is positive, overlap checks treat the run as active.
+	ReconnectedTargets int `cbor:"23,keyasint,omitempty"`
 }
 
 // KilledByNextStart is the prefix of [Run.KilledBy] for a run that was killed so that the job's next run could start.
@@ -120,7 +120,7 @@ func (r *Run) TriggeringRunID() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
 	}
-	return r.After
+	return r.OriginalTrigger
 }
 
 // Variables returns the environment variables that are specific to this run. These are the run's parameters, plus
@@ -157,7 +157,7 @@ const (
 	// RunRunning means that the targets are known, and some have no outcome yet.
 	RunRunning
 	// RunOK means that enough of the run's machines succeeded. By default, all that were not skipped must succeed. See
-	// [Job.Success].
+	// [Job.MinSuccess].
 	RunOK
 	// RunFailed means that too few of the run's machines succeeded.
 	RunFailed
@@ -225,17 +225,17 @@ func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + 
 // outcome and were not skipped.
 func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
 
-// NotAllOK reports whether any target has ended without success. Skipped targets are ignored.
-func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
+// HasUnsuccessful reports whether any target has ended without success. Skipped targets are ignored.
+func (c *Counts) HasUnsuccessful() bool { return c.Counted() > int(c[OK]) }
 
 // Retry is a job's policy for automatically retrying failed runs. The zero value disables retries.
 type Retry struct {
 	Times int `json:"times,omitempty"` // maximum number of retries
 	// Delay is the time between the end of a failed run and its retry.
 	Delay time.Duration `json:"delay,omitempty"`
-	// Lost also retries machines that went silent, so that their failure is only assumed. The command may then run
-	// twice on those machines.
-	Lost bool `json:"lost,omitempty"`
+	// IncludesLost also retries machines that went silent, so that their failure is only assumed. The command may then
+	// run twice on those machines.
+	IncludesLost bool `json:"lost,omitempty"`
 }
 
 // Attempt describes a run's position in a chain of retries. A failed run may be followed by a retry on the machines
@@ -243,27 +243,27 @@ type Retry struct {
 type Attempt struct {
 	Number int    `cbor:"1,keyasint,omitempty"` // 0 for the original run, 1 for the first retry
 	First  string `cbor:"2,keyasint,omitempty"` // ID of the original run
-	// Whole reports whether the original run was for all machines that the job matches.
-	Whole bool `cbor:"3,keyasint,omitempty"`
-	// Before counts the machines that this attempt does not retry. Each is counted under its outcome in an earlier
-	// attempt.
-	Before Counts `cbor:"4,keyasint,omitzero"`
+	// OriginalCoveredAll reports whether the original run was for all machines that the job matches.
+	OriginalCoveredAll bool `cbor:"3,keyasint,omitempty"`
+	// EarlierCounts counts the machines that this attempt does not retry. Each is counted under its outcome in an
+	// earlier attempt.
+	EarlierCounts Counts `cbor:"4,keyasint,omitzero"`
 	// RetryMillis is the time when the failed machines will be retried, or 0 if no retry is pending.
 	RetryMillis int64 `cbor:"5,keyasint,omitempty"`
 	// Next is the ID of the run that retried the failed machines.
 	Next string `cbor:"6,keyasint,omitempty"`
-	// Dropped is the reason why the failed machines were not retried.
-	Dropped string `cbor:"7,keyasint,omitempty"`
-	// Instead lists the failed machines of a job with number_of_targets. Such a job picks its machines again for each
-	// attempt, and the newly picked machines stand in for these.
-	Instead []string `cbor:"8,keyasint,omitempty"`
+	// DropReason is the reason why the failed machines were not retried.
+	DropReason string `cbor:"7,keyasint,omitempty"`
+	// ReplacedMachines lists the failed machines of a job with number_of_targets. Such a job picks its machines again
+	// for each attempt, and the newly picked machines stand in for these.
+	ReplacedMachines []string `cbor:"8,keyasint,omitempty"`
 }
 
 // AwaitsRetry reports whether the run has failed, and its retry has not started yet.
 func (r *Run) AwaitsRetry() bool { return r.Attempt != nil && r.Attempt.RetryMillis != 0 }
 
-// TriedAgain reports whether the run has been or will be retried. If so, a later run determines the final outcome.
-func (r *Run) TriedAgain() bool {
+// HasRetry reports whether the run has been or will be retried. If so, a later run determines the final outcome.
+func (r *Run) HasRetry() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
@@ -272,7 +272,7 @@ func (r *Run) TriedAgain() bool {
 func (r *Run) CumulativeCounts() Counts {
 	counts := r.Counts
 	if r.Attempt != nil {
-		for state, n := range r.Attempt.Before {
+		for state, n := range r.Attempt.EarlierCounts {
 			counts[state] += n
 		}
 	}

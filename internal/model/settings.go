@@ -22,9 +22,9 @@ type Settings struct {
 	APIRead string `json:"api_read"` // "token" (default) or "open"
 
 	LogDir string `json:"logdir"`
-	// APIWS serves the API and the web pages on the network, not only on the loopback interface.
-	APIWS bool `json:"api_ws"`
-	Debug bool `json:"debug,omitempty"`
+	// APIOnNetwork serves the API and the web pages on the network, not only on the loopback interface.
+	APIOnNetwork bool `json:"api_ws"`
+	Debug        bool `json:"debug,omitempty"`
 
 	APIPort     int    `json:"api_ws_port"`
 	APIBind     string `json:"api_ws_bind_addr"`
@@ -67,17 +67,17 @@ type Settings struct {
 	Opensearch         string `json:"opensearch,omitempty"`
 	OpensearchIndex    string `json:"opensearch_index,omitempty"`
 
-	ElasticsearchAccess SearchAccess `json:"elasticsearch_access,omitzero"`
-	OpensearchAccess    SearchAccess `json:"opensearch_access,omitzero"`
+	ElasticsearchAccess DestinationAuth `json:"elasticsearch_access,omitzero"`
+	OpensearchAccess    DestinationAuth `json:"opensearch_access,omitzero"`
 	// ClusterName is the cluster's display name.
 	ClusterName string `json:"cluster_name,omitempty"`
 	// PublicURL is the address at which users reach the web UI, without a trailing slash. All links begin with it.
 	PublicURL string `json:"public_url,omitempty"`
 
-	// Shadow reports that another scheduler still runs the jobs, so this cluster must not start them. TakenOver lists
-	// the exceptions: the job groups that this cluster already runs.
-	Shadow    bool     `json:"shadow,omitempty"`
-	TakenOver []string `json:"taken_over,omitempty"` // group names; may contain wildcards
+	// Shadow reports that another scheduler still runs the jobs, so this cluster must not start them. TakenOverGroups
+	// lists the exceptions: the job groups that this cluster already runs.
+	Shadow          bool     `json:"shadow,omitempty"`
+	TakenOverGroups []string `json:"taken_over,omitempty"` // group names; may contain wildcards
 
 	// APITLSCert and APITLSKey are the paths, on every node, of the API's TLS certificate chain and private key. If
 	// they are empty, the cluster issues a certificate.
@@ -86,9 +86,9 @@ type Settings struct {
 
 	OIDC *OIDC `json:"oidc,omitempty"` // nil if users can sign in only with tokens
 
-	// NoneWaits disables standby wrappers, which are started in advance and wait for launches. Every launch then starts
-	// new wrappers.
-	NoneWaits bool `json:"none_waits,omitempty"`
+	// DisableStandby disables standby wrappers, which are started in advance and wait for launches. Every launch then
+	// starts new wrappers.
+	DisableStandby bool `json:"none_waits,omitempty"`
 	// Channels lists the notification channels, sorted by name.
 	Channels []Channel `json:"saltpeter_notify,omitempty"`
 	// Notify names the channels that receive alerts about the cluster itself.
@@ -98,9 +98,9 @@ type Settings struct {
 
 	Resources map[string]Resource `json:"resources,omitempty"`
 
-	// Written is saltpeter_config as merged from the configuration files, converted to JSON. The /config route shows
+	// AsWritten is saltpeter_config as merged from the configuration files, converted to JSON. The /config route shows
 	// it.
-	Written []byte `json:"written,omitempty"`
+	AsWritten []byte `json:"written,omitempty"`
 }
 
 // PagesURL returns the address of the web UI that public_url or single sign-on names, or "".
@@ -111,13 +111,13 @@ func (s *Settings) PagesURL() string {
 	return s.PublicURL
 }
 
-// TrustsNetwork reports whether the pages ask for tokens over plain HTTP. It reads Written, which older nodes store
+// TrustsNetwork reports whether the pages ask for tokens over plain HTTP. It reads AsWritten, which older nodes store
 // too, so that the setting can be made before an upgrade.
 func (s *Settings) TrustsNetwork() bool {
 	var written struct {
 		TrustNetwork bool `json:"trust_network"`
 	}
-	return json.Unmarshal(s.Written, &written) == nil && written.TrustNetwork
+	return json.Unmarshal(s.AsWritten, &written) == nil && written.TrustNetwork
 }
 
 // The possible values of the launcher setting.
@@ -205,7 +205,7 @@ func (s Settings) WithMonthOfHistory() Settings {
 func (s *Settings) AllowsStandby() bool {
 	// A standby wrapper must authenticate with its machine's key. A token would not work, because it identifies a
 	// single launch rather than a machine.
-	return !s.NoneWaits && s.WrapperIdentity != IdentityToken
+	return !s.DisableStandby && s.WrapperIdentity != IdentityToken
 }
 
 // SecretVariables returns the names of the environment variables from which nodes read secrets, such as passwords. A
@@ -239,7 +239,7 @@ func (s *Settings) SecretVariables() []string {
 // this cluster must not.
 func (s *Settings) IsGroupInShadowMode(group string) bool {
 	isTakenOver := func(name string) bool { return name == group || MatchPattern(name, group) }
-	return s.Shadow && !slices.ContainsFunc(s.TakenOver, isTakenOver)
+	return s.Shadow && !slices.ContainsFunc(s.TakenOverGroups, isTakenOver)
 }
 
 // DeletionDelay returns how long the cluster waits before it deletes history because a limit was lowered or a disk is
@@ -249,7 +249,7 @@ func (s *Settings) DeletionDelay() time.Duration { return cmp.Or(s.HistoryDelay,
 // IsSet reports whether the configuration files set the given key of saltpeter_config.
 func (s *Settings) IsSet(key string) bool {
 	var written map[string]any
-	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
+	return json.Unmarshal(s.AsWritten, &written) == nil && written[key] != nil
 }
 
 // SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It does not contain the
@@ -264,9 +264,9 @@ type SaltAPI struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// SearchAccess specifies how nodes authenticate to a search server or a notification channel. It contains no secrets.
-// Instead, it names the files or environment variables from which each node reads them.
-type SearchAccess struct {
+// DestinationAuth specifies how nodes authenticate to a search server or a notification channel. It contains no
+// secrets. Instead, it names the files or environment variables from which each node reads them.
+type DestinationAuth struct {
 	User         string `json:"user,omitempty"`
 	PasswordFile string `json:"password_file,omitempty"`
 	PasswordEnv  string `json:"password_env,omitempty"`

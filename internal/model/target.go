@@ -189,21 +189,22 @@ type Target struct {
 	Code int
 	// Signal is the signal that ended the command, or 0.
 	Signal int
-	// Presumed reports that the result is only assumed, because the machine went silent after it got permission to
+	// Assumed reports that the result is only assumed, because the machine went silent after it got permission to
 	// start. The command may have run, or may still be running.
-	Presumed bool
-	// Replaced reports that the machine's real result replaced a result that the leader had assumed.
-	Replaced bool
-	// Back reports that the wrapper reconnected after the leader had assumed its result, and that its command is still
-	// running.
-	Back bool
-	// TwoHosts reports that two hosts seem to share this machine's name, because its wrappers sent different boot IDs.
-	TwoHosts bool
-	// Done reports that the wrapper's final result is in the replicated state.
-	Done bool
-	// Won reports that a wrapper holds the permission to start (the grant) and has not sent its final result yet. The
-	// Nonce field identifies that wrapper.
-	Won bool
+	Assumed bool
+	// AssumptionReplaced reports that the machine's real result replaced a result that the leader had assumed.
+	AssumptionReplaced bool
+	// Reconnected reports that the wrapper reconnected after the leader had assumed its result, and that its command is
+	// still running.
+	Reconnected bool
+	// HasDuplicateHost reports that two hosts seem to share this machine's name, because its wrappers sent different
+	// boot IDs.
+	HasDuplicateHost bool
+	// HasWrapperResult reports that the wrapper's final result is in the replicated state.
+	HasWrapperResult bool
+	// HasGrantHolder reports that a wrapper holds the permission to start (the grant) and has not sent its final result
+	// yet. The Nonce field identifies that wrapper.
+	HasGrantHolder bool
 	// Killing reports that a kill is committed, but the machine has not responded to it yet.
 	Killing bool
 
@@ -219,10 +220,10 @@ type Target struct {
 
 	// NextSeq is the sequence number that the next output or result update must have. It starts at 1.
 	NextSeq uint64
-	// Stored is the number of output bytes in the replicated state.
-	Stored uint64
-	// LeftOut is the number of output bytes that the wrapper omitted because of output_limit.
-	LeftOut uint64
+	// StoredBytes is the number of output bytes in the replicated state.
+	StoredBytes uint64
+	// LeftOutBytes is the number of output bytes that the wrapper omitted because of output_limit.
+	LeftOutBytes uint64
 	// Text explains the state, for example with a launcher error, the reason for a rejection, or a wrapper's warning.
 	Text string
 	// EndReason explains why the target ended, if its state alone is ambiguous.

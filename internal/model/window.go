@@ -43,27 +43,27 @@ func ParseScope(name string) (Scope, bool) {
 // The cluster keeps a window for a while after it ends. This way, a leader that is behind schedule still skips the runs
 // that were due during the window.
 type Window struct {
-	Scope       Scope  `cbor:"1,keyasint"`
-	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll
-	Pause       bool   `cbor:"3,keyasint,omitempty"` // true for a job's pause, false for maintenance
-	File        bool   `cbor:"4,keyasint,omitempty"` // true if defined in the configuration files
-	FromMillis  int64  `cbor:"5,keyasint"`
-	UntilMillis int64  `cbor:"6,keyasint,omitempty"` // 0 = until canceled
-	OffMillis   int64  `cbor:"7,keyasint,omitempty"` // when the window was canceled; 0 = not canceled
-	Actor       string `cbor:"8,keyasint,omitempty"`
-	Reason      string `cbor:"9,keyasint,omitempty"`
-	// Pattern reports whether Name contains wildcards. If so, the window covers all matching names, including names
+	Scope          Scope  `cbor:"1,keyasint"`
+	Name           string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll
+	Pause          bool   `cbor:"3,keyasint,omitempty"` // true for a job's pause, false for maintenance
+	FromFiles      bool   `cbor:"4,keyasint,omitempty"` // true if defined in the configuration files
+	FromMillis     int64  `cbor:"5,keyasint"`
+	UntilMillis    int64  `cbor:"6,keyasint,omitempty"` // 0 = until canceled
+	CanceledMillis int64  `cbor:"7,keyasint,omitempty"` // when the window was canceled; 0 = not canceled
+	Actor          string `cbor:"8,keyasint,omitempty"`
+	Reason         string `cbor:"9,keyasint,omitempty"`
+	// IsPattern reports whether Name contains wildcards. If so, the window covers all matching names, including names
 	// that are added later.
-	Pattern bool `cbor:"10,keyasint,omitempty"`
+	IsPattern bool `cbor:"10,keyasint,omitempty"`
 	// Planned reports whether the window begins at FromMillis rather than when it is committed.
 	Planned bool `cbor:"11,keyasint,omitempty"`
-	// ListedAs is the former name of a renamed job, if the files put it under maintenance by that name.
-	ListedAs string `cbor:"12,keyasint,omitempty" since:"-"`
+	// FormerJobName is the former name of a renamed job, if the files put it under maintenance by that name.
+	FormerJobName string `cbor:"12,keyasint,omitempty" since:"-"`
 	// Owner is the [Actor.Owner] who began the window, or ClusterOwner. It is empty for a window from the files, and
 	// for one that was stored before Rules10.
 	Owner string `cbor:"13,keyasint,omitempty" since:"-"`
-	// LeftStanding reports that somebody has resumed the job without ending this pause.
-	LeftStanding bool `cbor:"14,keyasint,omitempty" since:"-"`
+	// SurvivedResume reports that somebody has resumed the job without ending this pause.
+	SurvivedResume bool `cbor:"14,keyasint,omitempty" since:"-"`
 }
 
 // ClusterOwner owns the maintenance that follows a restore or a recovery.
@@ -73,7 +73,7 @@ const ClusterOwner = "cluster"
 // without an owner belongs to whoever has the name of its actor.
 func (w *Window) IsOwnedBy(owner string) bool {
 	switch kind, name, _ := strings.Cut(owner, " "); {
-	case w.Owner != "" || w.File:
+	case w.Owner != "" || w.FromFiles:
 		return w.Owner == owner
 	case w.Scope == ScopeAll && (w.Actor == "saltpeter recover" || w.Reason == "restored from a backup"):
 		return owner == ClusterOwner
@@ -90,8 +90,8 @@ type WindowFilter struct {
 	Scope Scope  `cbor:"1,keyasint"`
 	Name  string `cbor:"2,keyasint,omitempty"`
 	Pause bool   `cbor:"3,keyasint,omitempty"`
-	// Force selects the windows of every owner.
-	Force bool `cbor:"4,keyasint,omitempty" since:"-"`
+	// AnyOwner selects the windows of every owner.
+	AnyOwner bool `cbor:"4,keyasint,omitempty" since:"-"`
 	// If FromMillis is set, the filter selects only the window with that start and this Owner, whoever the caller is.
 	FromMillis int64  `cbor:"5,keyasint,omitempty" since:"-"`
 	Owner      string `cbor:"6,keyasint,omitempty" since:"-"`
@@ -100,25 +100,25 @@ type WindowFilter struct {
 // Selects reports whether the filter selects w. The caller is an [Actor.Owner].
 func (f WindowFilter) Selects(w *Window, caller string) bool {
 	switch {
-	case w.File || w.Scope != f.Scope || w.Name != f.Name || w.Pause != f.Pause:
+	case w.FromFiles || w.Scope != f.Scope || w.Name != f.Name || w.Pause != f.Pause:
 		return false
 	case f.FromMillis != 0:
 		return w.FromMillis == f.FromMillis && w.Owner == f.Owner
 	default:
-		return f.Force || w.IsOwnedBy(caller)
+		return f.AnyOwner || w.IsOwnedBy(caller)
 	}
 }
 
 // IsOpen reports whether the window is in effect at nowMillis, or will be later.
 func (w *Window) IsOpen(nowMillis int64) bool {
-	return w.OffMillis == 0 && (w.UntilMillis == 0 || nowMillis < w.UntilMillis)
+	return w.CanceledMillis == 0 && (w.UntilMillis == 0 || nowMillis < w.UntilMillis)
 }
 
 // End returns the time when the window ends or ended, in Unix milliseconds. It returns 0 if the window has no end yet.
 func (w *Window) End() int64 {
-	canceledEarly := w.OffMillis != 0 && (w.UntilMillis == 0 || w.OffMillis < w.UntilMillis)
+	canceledEarly := w.CanceledMillis != 0 && (w.UntilMillis == 0 || w.CanceledMillis < w.UntilMillis)
 	if canceledEarly {
-		return w.OffMillis
+		return w.CanceledMillis
 	}
 	return w.UntilMillis
 }
@@ -168,5 +168,5 @@ func (w *Window) CoversMachine(machine string) bool {
 }
 
 func (w *Window) matchesName(name string) bool {
-	return w.Name == name || (w.Pattern && MatchPattern(w.Name, name))
+	return w.Name == name || (w.IsPattern && MatchPattern(w.Name, name))
 }

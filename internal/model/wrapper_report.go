@@ -27,9 +27,9 @@ type WrapperInfo struct {
 	// Remark is a warning about an earlier run that the wrapper found in its records on the machine, such as "command
 	// may still be running: …".
 	Remark string `cbor:"6,keyasint,omitempty"`
-	// InitStart is the start time of PID 1, which changes when a container boots. It is empty if the wrapper is too old
+	// PID1Start is the start time of PID 1, which changes when a container boots. It is empty if the wrapper is too old
 	// for [Job.Reboot].
-	InitStart string `cbor:"7,keyasint,omitempty"`
+	PID1Start string `cbor:"7,keyasint,omitempty"`
 }
 
 // StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper is started in advance,
@@ -39,14 +39,14 @@ type StandbyInfo struct {
 	BootID  string `cbor:"2,keyasint,omitempty"`
 	Host    string `cbor:"3,keyasint,omitempty"`
 	Version string `cbor:"4,keyasint,omitempty"`
-	// Place selects the jobs that the wrapper can run. The launcher computes such a key for every job, usually the path
-	// of the job's wrapper binary. The wrapper accepts a launch only if the job's key equals Place.
-	Place string `cbor:"5,keyasint,omitempty"`
-	// Since is when the wrapper started, measured from the machine's boot (CLOCK_BOOTTIME). If a machine has two
-	// standby wrappers, the newer wrapper gets the launches.
-	Since time.Duration `cbor:"6,keyasint,omitempty"`
-	// InitStart is as in [WrapperInfo]. Only the gateway needs it.
-	InitStart string `cbor:"-"`
+	// StandbyKey selects the jobs that the wrapper can run. The launcher computes such a key for every job, usually the
+	// path of the job's wrapper binary. The wrapper accepts a launch only if the job's key equals StandbyKey.
+	StandbyKey string `cbor:"5,keyasint,omitempty"`
+	// StartedAfterBoot is when the wrapper started, measured from the machine's boot (CLOCK_BOOTTIME). If a machine has
+	// two standby wrappers, the newer wrapper gets the launches.
+	StartedAfterBoot time.Duration `cbor:"6,keyasint,omitempty"`
+	// PID1Start is as in [WrapperInfo]. Only the gateway needs it.
+	PID1Start string `cbor:"-"`
 }
 
 // LaunchedRun describes a run to a newly launched wrapper. The wrapper receives it before asking for permission to
@@ -61,20 +61,21 @@ type LaunchedRun struct {
 	State        TargetState   `cbor:"6,keyasint"`
 	Heartbeat    time.Duration `cbor:"7,keyasint"`
 	StartWindow  time.Duration `cbor:"8,keyasint"`
-	// After is how long the wrapper must wait before it requests the grant. StartWindow includes this delay.
-	After time.Duration `cbor:"9,keyasint,omitempty"`
+	// StartDelay is how long the wrapper must wait before it requests the grant. StartWindow includes this delay.
+	StartDelay time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
 // GrantRequest is a wrapper's request for permission to start its command. It is also called a start claim.
 type GrantRequest struct {
-	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the request
-	Ref   TargetRef   `cbor:"2,keyasint"`
-	Nonce Nonce       `cbor:"3,keyasint"`
-	// Ask numbers the wrapper's requests, starting at 1. A grant repeats the number of the request that it answers.
-	Ask uint32 `cbor:"4,keyasint"`
-	// HasReloaded is true if the minion has reloaded its grains or pillar during a splay. The leader clears it before
-	// it proposes the grant.
-	HasReloaded bool `cbor:"5,keyasint,omitempty" since:"-"`
+	Wrapper WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the request
+	Ref     TargetRef   `cbor:"2,keyasint"`
+	Nonce   Nonce       `cbor:"3,keyasint"`
+	// RequestNum numbers the wrapper's requests, starting at 1. A grant repeats the number of the request that it
+	// answers.
+	RequestNum uint32 `cbor:"4,keyasint"`
+	// MinionReloaded is true if the minion has reloaded its grains or pillar during a splay. The leader clears it
+	// before it proposes the grant.
+	MinionReloaded bool `cbor:"5,keyasint,omitempty" since:"-"`
 }
 
 // GrantResponse is the leader's response to a [GrantRequest]. It is sent after the request has been committed.
@@ -86,9 +87,9 @@ type GrantResponse struct {
 	Spec    *CommandSpec `cbor:"3,keyasint,omitempty"`
 	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
 	Kill bool `cbor:"4,keyasint,omitempty"`
-	// After is how long the wrapper must wait before it repeats its request. It is set only if the machine's start
+	// RetryAfter is how long the wrapper must wait before it repeats its request. It is set only if the machine's start
 	// delay (see [Job.Splay]) is not over, or the leader is too busy. The request is then neither granted nor rejected.
-	After time.Duration `cbor:"5,keyasint,omitempty"`
+	RetryAfter time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
 // CommandSpec contains everything that a wrapper needs to run the command. The leader sends it when it gives the
@@ -127,13 +128,13 @@ type CommandSpec struct {
 	StartKey string `cbor:"22,keyasint,omitempty" json:"start_key,omitempty"`
 	// FailsOnFalse makes a Function fail if it returns False, which Salt counts as a success.
 	FailsOnFalse bool `cbor:"23,keyasint,omitempty" json:"fails_on_false,omitempty"`
-	// Slot identifies the scheduled time that this start serves, or is empty. Epoch identifies the branch of the
+	// TickKey identifies the scheduled time that this start serves, or is empty. Epoch identifies the branch of the
 	// cluster's history that the last restore or recovery has begun. A machine declines a slot that it has started for
 	// another Epoch, which is a sign of two clusters.
-	Slot  string `cbor:"24,keyasint,omitempty" json:"slot,omitempty"`
-	Epoch uint64 `cbor:"25,keyasint,omitempty" json:"epoch,omitempty"`
-	// Origin is the ID of the cluster in which that history began. A machine keeps the slots under that ID.
-	Origin string `cbor:"26,keyasint,omitempty" json:"origin,omitempty"`
+	TickKey string `cbor:"24,keyasint,omitempty" json:"slot,omitempty"`
+	Epoch   uint64 `cbor:"25,keyasint,omitempty" json:"epoch,omitempty"`
+	// OriginCluster is the ID of the cluster in which that history began. A machine keeps the slots under that ID.
+	OriginCluster string `cbor:"26,keyasint,omitempty" json:"origin,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.
@@ -194,14 +195,14 @@ type ResumeResponse struct {
 	// output goes to the job's log on the machine.
 	Unknown bool        `cbor:"1,keyasint,omitempty"`
 	State   TargetState `cbor:"2,keyasint,omitempty"`
-	// Winner reports whether the requesting wrapper is the grant holder. If it is not, and State is [Launched], the
+	// HoldsGrant reports whether the requesting wrapper is the grant holder. If it is not, and State is [Launched], the
 	// wrapper may still request the grant.
-	Winner bool `cbor:"3,keyasint,omitempty"`
+	HoldsGrant bool `cbor:"3,keyasint,omitempty"`
 	// Done reports whether the grant holder's final result is in the replicated state. After that, the target has no
 	// grant holder.
 	Done bool `cbor:"4,keyasint,omitempty"`
-	// Next is the sequence number that the next update must have.
-	Next uint64 `cbor:"5,keyasint,omitempty"`
+	// NextSeq is the sequence number that the next update must have.
+	NextSeq uint64 `cbor:"5,keyasint,omitempty"`
 	// Spec repeats the command's details while the target is in state [Granted].
 	Spec *CommandSpec `cbor:"6,keyasint,omitempty"`
 	// Kill reports that the wrapper must stop the command.
@@ -223,7 +224,7 @@ const (
 	UpdateStarted UpdateKind = iota + 1
 	// UpdateOutput carries a chunk of output.
 	UpdateOutput
-	// UpdateSkip reports that [Update.Skipped] bytes of output were omitted.
+	// UpdateSkip reports that [Update.SkippedBytes] bytes of output were omitted.
 	UpdateSkip
 	// UpdateResult reports that the command ended.
 	UpdateResult
@@ -250,7 +251,7 @@ const (
 	// pillar) doesn't match the job's targets.
 	EndUnmatched
 	// EndRepeated means that the wrapper did not start the command, because of its [CommandSpec.StartKey] or
-	// [CommandSpec.Slot].
+	// [CommandSpec.TickKey].
 	EndRepeated
 )
 
@@ -259,9 +260,9 @@ const (
 const (
 	// MaxSeq is the upper limit for [Update.Seq].
 	MaxSeq = 1 << 62
-	// MaxSkipSpan is the upper limit for [Update.Covers].
+	// MaxSkipSpan is the upper limit for [Update.SeqSpan].
 	MaxSkipSpan = 1 << 32
-	// MaxSkipped is the upper limit for [Update.Skipped], in bytes.
+	// MaxSkipped is the upper limit for [Update.SkippedBytes], in bytes.
 	MaxSkipped = 1 << 50
 )
 
@@ -270,17 +271,17 @@ const (
 type Update struct {
 	Kind UpdateKind `cbor:"1,keyasint"`
 	// Seq is the sequence number of an output, skip or result update. It starts at 1.
-	Seq      uint64   `cbor:"2,keyasint,omitempty"`
-	AtMillis uint64   `cbor:"3,keyasint,omitempty"` // milliseconds since the command started
-	Data     []byte   `cbor:"4,keyasint,omitempty"` // the output, in an output update
-	Skipped  uint64   `cbor:"5,keyasint,omitempty"` // bytes of omitted output, in a skip update
-	Code     int      `cbor:"6,keyasint,omitempty"` // exit code, or 128+n for signal n
-	Signal   int      `cbor:"7,keyasint,omitempty"`
-	Cause    EndCause `cbor:"8,keyasint,omitempty"`
-	Text     string   `cbor:"9,keyasint,omitempty"`
-	// Covers is how many sequence numbers a skip update uses, including its own. The next update has the number
-	// Seq+Covers. A value of 0 is treated as 1.
-	Covers uint64 `cbor:"10,keyasint,omitempty"`
+	Seq          uint64   `cbor:"2,keyasint,omitempty"`
+	AtMillis     uint64   `cbor:"3,keyasint,omitempty"` // milliseconds since the command started
+	Data         []byte   `cbor:"4,keyasint,omitempty"` // the output, in an output update
+	SkippedBytes uint64   `cbor:"5,keyasint,omitempty"` // bytes of omitted output, in a skip update
+	Code         int      `cbor:"6,keyasint,omitempty"` // exit code, or 128+n for signal n
+	Signal       int      `cbor:"7,keyasint,omitempty"`
+	Cause        EndCause `cbor:"8,keyasint,omitempty"`
+	Text         string   `cbor:"9,keyasint,omitempty"`
+	// SeqSpan is how many sequence numbers a skip update uses, including its own. The next update has the number
+	// Seq+SeqSpan. A value of 0 is treated as 1.
+	SeqSpan uint64 `cbor:"10,keyasint,omitempty"`
 }
 
 // Report is an ordered list of updates from the wrapper that runs one target's command.
@@ -291,27 +292,27 @@ type Report struct {
 }
 
 // ReportResponse is the leader's response to a committed [Report]. It acknowledges all updates with a sequence number
-// below Next.
+// below NextSeq.
 type ReportResponse struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
-	Next    uint64    `cbor:"2,keyasint,omitempty"`
+	NextSeq uint64    `cbor:"2,keyasint,omitempty"`
 	Started bool      `cbor:"3,keyasint,omitempty"` // the command's start is recorded
 	// Done reports whether the grant holder's final result is in the replicated state.
 	Done bool `cbor:"4,keyasint,omitempty"`
 	Kill bool `cbor:"5,keyasint,omitempty"` // the wrapper must stop the command
 	// Refused is the reason why the report was rejected, such as "unknown run" or "not the winner".
 	Refused string `cbor:"6,keyasint,omitempty"`
-	// Later reports that the leader is not accepting output right now. The wrapper must wait and then resend the
+	// RetryLater reports that the leader is not accepting output right now. The wrapper must wait and then resend the
 	// unacknowledged updates.
-	Later bool `cbor:"7,keyasint,omitempty"`
+	RetryLater bool `cbor:"7,keyasint,omitempty"`
 }
 
 // LockRefusal is a wrapper's message that it can't start the command because another run holds the job's lock on the
 // machine.
 type LockRefusal struct {
-	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the message
-	Ref   TargetRef   `cbor:"2,keyasint"`
-	Text  string      `cbor:"3,keyasint"`
+	Wrapper WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the message
+	Ref     TargetRef   `cbor:"2,keyasint"`
+	Text    string      `cbor:"3,keyasint"`
 }
 
 // OutputGap describes a range of bytes that is missing from a target's stored output.

@@ -38,15 +38,15 @@ type CheckReport struct {
 	Gateways []DialCheckResult `json:"gateways"`       // in the same order as --urls
 	// SaltCallError says why the minion's salt-call was not found.
 	SaltCallError string `json:"salt_call_error,omitempty"`
-	// ScopeError says why root's wrappers can't get a systemd unit of their own.
-	ScopeError string `json:"scope_error,omitempty"`
+	// SystemdScopeError says why root's wrappers can't get a systemd unit of their own.
+	SystemdScopeError string `json:"scope_error,omitempty"`
 }
 
 // KeyCheckResult is the result of checking the private key that proves the machine's identity.
 type KeyCheckResult struct {
-	Path   string      `json:"path"`
-	Public Base64Bytes `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
-	Error  string      `json:"error,omitempty"`  // why the key can't be used
+	Path          string      `json:"path"`
+	PublicKeyHash Base64Bytes `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
+	Error         string      `json:"error,omitempty"`  // why the key can't be used
 }
 
 // DirCheckResult is the result of checking a directory that wrappers write to: their state directory or the

@@ -21,20 +21,20 @@ type FrameKind byte
 const (
 	// FrameOutput marks a frame that carries a chunk of the command's output in Frame.Data.
 	FrameOutput FrameKind = 1
-	// FrameSkip marks a frame that stands in for omitted output. Frame.Skipped says how many bytes were omitted.
+	// FrameSkip marks a frame that stands in for omitted output. Frame.SkippedBytes says how many bytes were omitted.
 	FrameSkip FrameKind = 2
 )
 
 // Frame is a binary message that carries a numbered chunk of a command's output, or reports that some output was
 // omitted. After a reconnect, the wrapper resends a frame with exactly the same number and content.
 type Frame struct {
-	Kind     FrameKind
-	Run      int    // the run's number on this connection; see Message.Run
-	Seq      uint64 // sequence number, starting at 1
-	AtMillis uint64 // time since the command started
-	Data     []byte
-	Covers   uint64 // skip frames only: how many sequence numbers the frame uses up, at least 1
-	Skipped  uint64 // skip frames only: how many bytes were omitted
+	Kind         FrameKind
+	Run          int    // the run's number on this connection; see Message.Run
+	Seq          uint64 // sequence number, starting at 1
+	AtMillis     uint64 // time since the command started
+	Data         []byte
+	SeqSpan      uint64 // skip frames only: how many sequence numbers the frame uses up, at least 1
+	SkippedBytes uint64 // skip frames only: how many bytes were omitted
 }
 
 // AppendFrame appends the encoding of f to dst and returns the extended slice.
@@ -44,8 +44,8 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 	dst = binary.AppendUvarint(dst, f.Seq)
 	dst = binary.AppendUvarint(dst, f.AtMillis)
 	if f.Kind == FrameSkip {
-		dst = binary.AppendUvarint(dst, f.Covers)
-		return binary.AppendUvarint(dst, f.Skipped)
+		dst = binary.AppendUvarint(dst, f.SeqSpan)
+		return binary.AppendUvarint(dst, f.SkippedBytes)
 	}
 	return append(dst, f.Data...)
 }
@@ -65,9 +65,9 @@ func ParseFrame(b []byte) (Frame, error) {
 	case FrameOutput:
 		f.Data = r.rest
 	case FrameSkip:
-		f.Covers = r.next()
-		f.Skipped = r.next()
-		if len(r.rest) > 0 || f.Covers == 0 {
+		f.SeqSpan = r.next()
+		f.SkippedBytes = r.next()
+		if len(r.rest) > 0 || f.SeqSpan == 0 {
 			r.malformed = true
 		}
 	default:

@@ -70,9 +70,9 @@ const (
 	TypeRefused Type = "refused"
 	// TypeResumed is the response to a "resume" message. It tells the wrapper the state of its run.
 	TypeResumed Type = "resumed"
-	// TypeAck confirms that all updates numbered below Message.Next are committed.
+	// TypeAck confirms that all updates numbered below Message.NextSeq are committed.
 	TypeAck Type = "ack"
-	// TypeExpect reports that an update is missing. The wrapper must resend its updates, starting at Message.Next.
+	// TypeExpect reports that an update is missing. The wrapper must resend its updates, starting at Message.NextSeq.
 	TypeExpect Type = "expect"
 	// TypeKill tells the wrapper to kill a command.
 	TypeKill Type = "kill"
@@ -93,9 +93,9 @@ const (
 const (
 	// TypeHello is a newly launched wrapper's first message. It proves the machine's identity.
 	TypeHello Type = "hello"
-	// TypeWait is the message by which a wrapper offers to stay connected and wait for work. If Message.Done is set,
+	// TypeStandby is the message by which a wrapper offers to stay connected and wait for work. If Message.Done is set,
 	// the wrapper withdraws the offer.
-	TypeWait Type = "wait"
+	TypeStandby Type = "wait"
 	// TypeStart asks for permission to start a command.
 	TypeStart Type = "start"
 	// TypeStarted reports that a command has started.
@@ -138,43 +138,44 @@ type Message struct {
 	Run int `json:"run,omitempty"`
 
 	// These fields belong to a "challenge" message.
-	Versions  []int       `json:"versions,omitempty"`
-	Cluster   string      `json:"cluster,omitempty"` // the cluster's UUID
-	Node      string      `json:"node,omitempty"`
-	Challenge Base64Bytes `json:"challenge,omitempty"` // 32 random bytes
-	Waits     bool        `json:"waits,omitempty"`     // the gateway accepts standby wrappers
+	Versions       []int       `json:"versions,omitempty"`
+	Cluster        string      `json:"cluster,omitempty"` // the cluster's UUID
+	Node           string      `json:"node,omitempty"`
+	Challenge      Base64Bytes `json:"challenge,omitempty"` // 32 random bytes
+	AcceptsStandby bool        `json:"waits,omitempty"`     // the gateway accepts standby wrappers
 
 	// LeaderAge is the number of milliseconds since the node last had contact with the leader. It is -1 if the node
 	// never had any, or if its link to the leader is faulty. The gateway sets it in "challenge" and "beat" messages.
 	LeaderAge *int64 `json:"leader_age_ms,omitempty"`
 
 	// These fields belong to a "hello" message. A "wait" message also uses those that describe the machine.
-	Version int            `json:"version,omitempty"` // protocol version
-	Launch  string         `json:"launch,omitempty"`  // launch ID; also set in a "launch" message
-	Machine string         `json:"machine,omitempty"`
-	BootID  string         `json:"boot_id,omitempty"`
-	Host    string         `json:"host,omitempty"`
-	Build   string         `json:"build,omitempty"` // wrapper version
-	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
-	Token   string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
-	Proof   *IdentityProof `json:"proof,omitempty"`
-	// InitStart is the start time of PID 1 in clock ticks, or "unknown". With BootID, it identifies a boot.
-	InitStart string `json:"init_start,omitempty"`
+	Version        int            `json:"version,omitempty"` // protocol version
+	Launch         string         `json:"launch,omitempty"`  // launch ID; also set in a "launch" message
+	Machine        string         `json:"machine,omitempty"`
+	BootID         string         `json:"boot_id,omitempty"`
+	Host           string         `json:"host,omitempty"`
+	WrapperVersion string         `json:"build,omitempty"` // wrapper version
+	Nonce          Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
+	Token          string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
+	Proof          *IdentityProof `json:"proof,omitempty"`
+	// PID1Start is the start time of PID 1 in clock ticks, or "unknown". With BootID, it identifies a boot.
+	PID1Start string `json:"init_start,omitempty"`
 
-	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
-	// wrapper receives only the jobs that have the same key.
-	Place string `json:"place,omitempty"`
-	// SinceMS is set in a "wait" message. It is the wrapper's start time, in milliseconds since the machine booted
-	// (CLOCK_BOOTTIME).
-	SinceMS int64 `json:"since_ms,omitempty"`
+	// StandbyKey is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The
+	// standby wrapper receives only the jobs that have the same key.
+	StandbyKey string `json:"place,omitempty"`
+	// StartedAfterBootMS is set in a "wait" message. It is the wrapper's start time, in milliseconds since the machine
+	// booted (CLOCK_BOOTTIME).
+	StartedAfterBootMS int64 `json:"since_ms,omitempty"`
 
 	// Runs lists the runs that the wrapper should start. It is set in "runs" and "launch" messages.
 	Runs []RunAssignment `json:"runs,omitempty"`
 
-	// Ask numbers the wrapper's "start" requests. A "grant" message repeats the number of the request that it answers.
-	Ask uint32 `json:"ask,omitempty"`
-	// HasReloaded is set in a "start" message if the minion has reloaded its data during the run's start delay.
-	HasReloaded bool `json:"reloaded,omitempty"`
+	// RequestNum numbers the wrapper's "start" requests. A "grant" message repeats the number of the request that it
+	// answers.
+	RequestNum uint32 `json:"ask,omitempty"`
+	// MinionReloaded is set in a "start" message if the minion has reloaded its data during the run's start delay.
+	MinionReloaded bool `json:"reloaded,omitempty"`
 	// Spec describes the command to run. It is set in a "grant" message.
 	Spec *model.CommandSpec `json:"spec,omitempty"`
 	// Kill is set in a "grant" message if the run has already been killed. The wrapper must not start the command.
@@ -184,7 +185,7 @@ type Message struct {
 	Text string `json:"text,omitempty"`
 	// Final is set in a "refused" message if repeating the request will not help.
 	Final bool `json:"final,omitempty"`
-	// AfterMS is a delay in milliseconds. In a "retry" message, it is the time until the wrapper should repeat its
+	// StartDelayMS is a delay in milliseconds. In a "retry" message, it is the time until the wrapper should repeat its
 	// request. In a wrapper's heartbeat, it is the time until the next heartbeat. In a "check" message, it is the time
 	// until the wrapper should dial.
 	AfterMS int64 `json:"after_ms,omitempty"`
@@ -202,15 +203,15 @@ type Message struct {
 	// the wrapper accepts no more launches. In a "check" message, it says that the check is over.
 	Done bool `json:"done,omitempty"`
 
-	// Next is the sequence number of the next update that the cluster expects. It is set in "ack", "expect" and
+	// NextSeq is the sequence number of the next update that the cluster expects. It is set in "ack", "expect" and
 	// "resumed" messages.
-	Next    uint64 `json:"next,omitempty"`
+	NextSeq uint64 `json:"next,omitempty"`
 	Started bool   `json:"started,omitempty"` // set in an "ack" once the command's start is committed
 	Ended   bool   `json:"ended,omitempty"`   // set in an "ack" once the final update is committed
 
-	// Window is how many sequence numbers of a run may be unacknowledged. A "challenge" sets it for each new run, and
-	// an "ack" changes it for one run. 0 changes nothing.
-	Window uint64 `json:"window,omitempty"`
+	// AckWindow is how many sequence numbers of a run may be unacknowledged. A "challenge" sets it for each new run,
+	// and an "ack" changes it for one run. 0 changes nothing.
+	AckWindow uint64 `json:"window,omitempty"`
 
 	// These fields describe a command's start or end, in "started", "result" and "declined" messages.
 	PID      int    `json:"pid,omitempty"`
@@ -225,17 +226,19 @@ type Message struct {
 	// Repeated is set in a "declined" message if the machine has started a command with the same start key before.
 	Repeated bool `json:"repeated,omitempty"`
 
-	// N numbers the wrapper's heartbeats. The gateway's response repeats the number.
-	N uint64 `json:"n,omitempty"`
+	// BeatNum numbers the wrapper's heartbeats. The gateway's response repeats the number.
+	BeatNum uint64 `json:"n,omitempty"`
 	// Running is set in a wrapper's heartbeat. It lists the runs whose commands have no result yet, by their ordinals.
 	Running []int `json:"running,omitempty"`
-	// Stay is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no replacement
-	// could be started.
-	Stay bool `json:"stay,omitempty"`
-	// Renew is set in a heartbeat response. It restarts a standby wrapper's idle timeout, because a launch is coming.
-	Renew bool `json:"renew,omitempty"`
-	// SpreadMS is set in a heartbeat response. A standby wrapper delays its handover by a random part of this time.
-	SpreadMS int64 `json:"spread_ms,omitempty"`
+	// KeepStandby is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no
+	// replacement could be started.
+	KeepStandby bool `json:"stay,omitempty"`
+	// ResetIdleTimeout is set in a heartbeat response. It restarts a standby wrapper's idle timeout, because a launch
+	// is coming.
+	ResetIdleTimeout bool `json:"renew,omitempty"`
+	// HandoverSpreadMS is set in a heartbeat response. A standby wrapper delays its handover by a random part of this
+	// time.
+	HandoverSpreadMS int64 `json:"spread_ms,omitempty"`
 	// URLs lists the current gateways, in the format of the --urls flag. It is set in a heartbeat response if the list
 	// has not yet been sent on this connection, and in a request for a check.
 	URLs string `json:"urls,omitempty"`
@@ -260,9 +263,9 @@ type RunAssignment struct {
 	State         string `json:"state"` // the name of the target's state
 	HeartbeatMS   int64  `json:"heartbeat_ms"`
 	StartWindowMS int64  `json:"start_window_ms"`
-	// AfterMS is how long the wrapper waits before it takes the job's lock and asks for permission to start.
+	// StartDelayMS is how long the wrapper waits before it takes the job's lock and asks for permission to start.
 	// StartWindowMS includes this delay.
-	AfterMS int64 `json:"after_ms,omitempty"`
+	StartDelayMS int64 `json:"after_ms,omitempty"`
 }
 
 // Base64Bytes is a byte slice that appears in JSON as standard base64 with padding.

@@ -9,7 +9,7 @@ import (
 
 func FuzzFrame(f *testing.F) {
 	f.Add(AppendFrame(nil, &Frame{Kind: FrameOutput, Run: 1, Seq: 7, AtMillis: 300, Data: []byte("x\xff\x00")}))
-	f.Add(AppendFrame(nil, &Frame{Kind: FrameSkip, Seq: 9, Covers: 3, Skipped: 1 << 40}))
+	f.Add(AppendFrame(nil, &Frame{Kind: FrameSkip, Seq: 9, SeqSpan: 3, SkippedBytes: 1 << 40}))
 	f.Add([]byte{1, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		frame, err := ParseFrame(b)
@@ -21,8 +21,8 @@ func FuzzFrame(f *testing.F) {
 		}
 		reparsed, err := ParseFrame(AppendFrame(nil, &frame))
 		if err != nil || reparsed.Seq != frame.Seq || reparsed.Run != frame.Run ||
-			reparsed.AtMillis != frame.AtMillis || reparsed.Skipped != frame.Skipped ||
-			reparsed.Covers != frame.Covers || !bytes.Equal(reparsed.Data, frame.Data) {
+			reparsed.AtMillis != frame.AtMillis || reparsed.SkippedBytes != frame.SkippedBytes ||
+			reparsed.SeqSpan != frame.SeqSpan || !bytes.Equal(reparsed.Data, frame.Data) {
 			t.Fatalf("a round trip changed %+v to %+v (error %v)", frame, reparsed, err)
 		}
 	})
@@ -51,7 +51,7 @@ func TestParseFrameRejectsMalformed(t *testing.T) {
 		"unknown kind":      {9, 0, 1, 0},
 		"number zero":       AppendFrame(nil, &Frame{Kind: FrameOutput, Data: []byte("x")}),
 		"skip of nothing":   AppendFrame(nil, &Frame{Kind: FrameSkip, Seq: 1}),
-		"bytes after skip":  append(AppendFrame(nil, &Frame{Kind: FrameSkip, Seq: 1, Covers: 1}), 1),
+		"bytes after skip":  append(AppendFrame(nil, &Frame{Kind: FrameSkip, Seq: 1, SeqSpan: 1}), 1),
 		"cut in the middle": {1, 0, 0x80},
 		"too long":          AppendFrame(nil, &Frame{Kind: FrameOutput, Seq: 1, Data: make([]byte, MaxOutput+1)}),
 	} {

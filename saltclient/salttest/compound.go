@@ -27,7 +27,7 @@ type compoundParser struct {
 func (p *compoundParser) parse() (matchFunc, error) {
 	match, err := p.parseOr()
 	if err == nil && len(p.words) > 0 {
-		err = fmt.Errorf("%w: compound with %q too many", saltclient.ErrExpression, p.words[0])
+		err = fmt.Errorf("%w: compound with %q too many", saltclient.ErrInvalidExpression, p.words[0])
 	}
 	return match, err
 }
@@ -67,11 +67,11 @@ func (p *compoundParser) parseUnary() (matchFunc, error) {
 	case p.consume("("):
 		match, err := p.parseOr()
 		if err == nil && !p.consume(")") {
-			err = fmt.Errorf("%w: compound without )", saltclient.ErrExpression)
+			err = fmt.Errorf("%w: compound without )", saltclient.ErrInvalidExpression)
 		}
 		return match, err
 	case len(p.words) == 0 || slices.Contains([]string{"and", "or", ")"}, p.words[0]):
-		return nil, fmt.Errorf("%w: compound with an operator out of place", saltclient.ErrExpression)
+		return nil, fmt.Errorf("%w: compound with an operator out of place", saltclient.ErrInvalidExpression)
 	}
 	word := p.words[0]
 	p.words = p.words[1:]

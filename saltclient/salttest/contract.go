@@ -132,7 +132,7 @@ func (s *Subject) matchesFirstMinion(t *testing.T, text string) bool {
 // assertOwnMatch asks Up[0] whether its own data matches some terms.
 func (s *Subject) assertOwnMatch(t *testing.T, want string, terms ...string) {
 	p := &saltclient.Publication{
-		ID: nextLaunchID(), Target: listExpr(s.Up[0]), Function: "match.compound", Output: outputLimit,
+		ID: nextLaunchID(), Target: listExpr(s.Up[0]), Function: "match.compound", OutputLimit: outputLimit,
 		Kwargs: map[string]any{"tgt": terms},
 	}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
@@ -207,14 +207,14 @@ func checkInvalidExpression(t *testing.T, s *Subject) {
 		{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}},
 	}, s.InvalidExpressions...)
 	for _, e := range invalid {
-		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
+		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrInvalidExpression) {
 			t.Errorf("Resolve(%v) = %+v, %v, want ErrExpression", e, got, err)
 		}
 		fun, kwargs := s.CountedJob(1) // any ID will do, because the job never runs
 		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
-			ID: nextLaunchID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
+			ID: nextLaunchID(), Target: e, Function: fun, Kwargs: kwargs, OutputLimit: outputLimit,
 		})
-		if !errors.Is(err, saltclient.ErrExpression) {
+		if !errors.Is(err, saltclient.ErrInvalidExpression) {
 			t.Errorf("Publish to %v = %q, %v, want ErrExpression", e, got, err)
 		}
 	}
@@ -234,7 +234,7 @@ func checkPublish(t *testing.T, s *Subject) {
 		s.mustPublish(t, id, c.target, c.matched...)
 		s.waitForExecutions(t, id, c.executing...)
 		for m, r := range s.waitForReturns(t, id, c.executing...) {
-			if r.Code != 0 || !r.Success || r.Refused != "" {
+			if r.Code != 0 || !r.Success || r.SaltError != "" {
 				t.Errorf("%s returned %+v, want success", m, r)
 			}
 		}
@@ -294,7 +294,9 @@ func checkJobReturns(t *testing.T, s *Subject) {
 	// A result carries the command's exit code and both output streams.
 	id := nextLaunchID()
 	fun, kwargs := s.FailingJob()
-	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p := &saltclient.Publication{
+		ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, OutputLimit: outputLimit,
+	}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
@@ -312,12 +314,12 @@ func checkJobReturns(t *testing.T, s *Subject) {
 
 	// With a limit of 2 bytes, the master may truncate the output, but must count the bytes that it leaves out.
 	id = nextLaunchID()
-	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}
+	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, OutputLimit: 2}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
 	r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]
-	totalBytes := len(r.Stdout) + len(r.Stderr) + r.LeftOut
+	totalBytes := len(r.Stdout) + len(r.Stderr) + r.OmittedBytes
 	if !strings.HasPrefix(r.Stdout, "ou") || totalBytes != len("out")+len("err") {
 		t.Errorf("truncated return = %+v, want kept and omitted bytes to total 6", r)
 	}
@@ -329,11 +331,13 @@ func checkRejectedJob(t *testing.T, s *Subject) {
 	}
 	id := nextLaunchID()
 	fun, kwargs := s.RejectedJob()
-	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p := &saltclient.Publication{
+		ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, OutputLimit: outputLimit,
+	}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
-	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {
+	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.SaltError == "" || r.Code == 0 {
 		t.Errorf("return = %+v, want a rejection with a nonzero code", r)
 	}
 }
@@ -361,7 +365,7 @@ func checkPingWithFilter(t *testing.T, s *Subject) {
 			continue
 		}
 		up := make(map[string]bool)
-		err := s.Master.Ping(s.timeoutContext(t), saltclient.Ping{Minions: s.Up, By: m.Expression},
+		err := s.Master.Ping(s.timeoutContext(t), saltclient.Ping{Minions: s.Up, Filter: m.Expression},
 			func(m string) { up[m] = true })
 		if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), m.Minions) {
 			t.Errorf("%v: got %v, %v, want %q", m.Expression, up, err, m.Minions)
@@ -410,7 +414,7 @@ func checkMinionKeyLookup(t *testing.T, s *Subject) {
 
 func checkHealth(t *testing.T, s *Subject) {
 	h, err := s.Master.Health(s.timeoutContext(t))
-	if err != nil || h.Version == "" || h.Took <= 0 || h.Minions != len(s.allMinions()) || h.Notes != "" {
+	if err != nil || h.Version == "" || h.ResponseTime <= 0 || h.Minions != len(s.allMinions()) || h.Warnings != "" {
 		t.Errorf("Health = %+v, %v, want a version, a duration, the minion count and no notes", h, err)
 	}
 	if s.Master.Name() == "" {
@@ -461,7 +465,7 @@ func (s *Subject) masterMethodCallsByName(id model.LaunchID) map[string]func(con
 		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },
 		"publish": func(ctx context.Context) error {
 			_, err := s.Master.Publish(ctx, &saltclient.Publication{
-				ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit,
+				ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, OutputLimit: outputLimit,
 			})
 			return err
 		},

@@ -61,7 +61,7 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 // count for each minion.
 func (s *Subject) countedPublication(id model.LaunchID, e saltclient.TargetExpression) *saltclient.Publication {
 	fun, kwargs := s.CountedJob(id)
-	return &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit}
+	return &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, OutputLimit: outputLimit}
 }
 
 // mustPublish sends a test job (see s.CountedJob) to the minions that match the given expression. The test fails unless

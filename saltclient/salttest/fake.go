@@ -33,7 +33,7 @@ func (f *Fleet) NewMaster(name string) *FakeMaster {
 	return &FakeMaster{
 		name:   name,
 		fleet:  f,
-		health: saltclient.Health{Version: "3007.99", Took: time.Millisecond},
+		health: saltclient.Health{Version: "3007.99", ResponseTime: time.Millisecond},
 		calls:  make(map[string]int),
 	}
 }
@@ -135,7 +135,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 	defer m.fleet.mu.Unlock()
 	complete = true
 	isAccepted := func(id string) bool { return m.fleet.minions[id] != nil && !m.fleet.minions[id].NoKey }
-	if isCached, err := m.fleet.compileMatcher(ping.By, cachedOn(m.name)); err == nil {
+	if isCached, err := m.fleet.compileMatcher(ping.Filter, cachedOn(m.name)); err == nil {
 		if !slices.ContainsFunc(ping.Minions, func(id string) bool { return isAccepted(id) && isCached(id) }) {
 			return nil, true // a master without a match publishes nothing
 		}
@@ -146,8 +146,8 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 		}
 
 		minion := m.fleet.reachableMinion(id, m.name)
-		hasFilter := ping.By.Type != ""
-		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, m.name, ping.By)) {
+		hasFilter := ping.Filter.Type != ""
+		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, m.name, ping.Filter)) {
 			complete = false
 			continue
 		}
@@ -235,14 +235,14 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// KeyMarks reports no keys, so the leader doesn't probe this master's minions.
-func (m *FakeMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
+// KeyFingerprints reports no keys, so the leader doesn't probe this master's minions.
+func (m *FakeMaster) KeyFingerprints(context.Context, string) (saltclient.KeyFingerprints, error) {
 	return saltclient.KeyFingerprints{}, nil
 }
 
-// Standings returns the simulated KeyStatus of each of the given minions that has a problem. A minion is marked as
+// KeyStatuses returns the simulated KeyStatus of each of the given minions that has a problem. A minion is marked as
 // Blank if this master has no cached Salt grains and pillar data for it.
-func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
+func (m *FakeMaster) KeyStatuses(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if err := m.applyFault(ctx, "standings"); err != nil {
 		return nil, err
 	}
@@ -253,7 +253,7 @@ func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[strin
 		if minion := m.fleet.minions[id]; minion != nil {
 			status := minion.KeyStatus
 			if slices.Contains(minion.UncachedOn, m.name) {
-				status.Blank = true
+				status.NoCachedData = true
 			}
 			if status != (saltclient.KeyStatus{}) {
 				out[id] = status

@@ -33,7 +33,7 @@ func newFakeSubject(omitsUncached bool) *Subject {
 		case "fails":
 			return saltclient.Return{Code: 7, Stdout: "out", Stderr: "err"}
 		case "refused":
-			return saltclient.Return{Code: 1, Refused: "'refused' is not available."}
+			return saltclient.Return{Code: 1, SaltError: "'refused' is not available."}
 		}
 		return saltclient.Return{Success: true}
 	})

@@ -81,7 +81,7 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, source dataSource)
 	}
 
 	if len(e.Text) != 1 {
-		return nil, fmt.Errorf("%w: %d texts", saltclient.ErrExpression, len(e.Text))
+		return nil, fmt.Errorf("%w: %d texts", saltclient.ErrInvalidExpression, len(e.Text))
 	}
 	text := e.Text[0]
 	switch e.Type {
@@ -93,7 +93,7 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, source dataSource)
 	case "nodegroup":
 		group, ok := f.groups[text]
 		if !ok {
-			return nil, fmt.Errorf("%w: unknown nodegroup %q", saltclient.ErrExpression, text)
+			return nil, fmt.Errorf("%w: unknown nodegroup %q", saltclient.ErrInvalidExpression, text)
 		}
 		return f.compileMatcher(saltclient.TargetExpression{Type: "compound", Text: group}, source)
 	case "grain", "pillar":
@@ -113,13 +113,13 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, source dataSource)
 			return data[key] == value || (value == "*" && data[key] != "") || text == "id:*"
 		}, nil
 	}
-	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)
+	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrInvalidExpression, e.Type, text)
 }
 
 func regexpMatcher(pattern string) (matchFunc, error) {
 	re, err := regexp.Compile(strings.ReplaceAll(pattern, `\Z`, `\z`)) // Go's \z is Python's \Z
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", saltclient.ErrExpression, err)
+		return nil, fmt.Errorf("%w: %w", saltclient.ErrInvalidExpression, err)
 	}
 	return re.MatchString, nil
 }
@@ -147,7 +147,7 @@ func (f *Fleet) checkMinionSideMatch(
 	// Saltpeter's own Salt module gets the terms to check in its "match" argument.
 	terms, hasCheck := stringList(p.Kwargs["match"])
 	if hasCheck {
-		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets"}
+		unmatchedReturn = saltclient.Return{Code: 1, SaltError: "ERROR: its own data does not match the targets"}
 	}
 
 	// With cmd.run_all, the check is part of the command template.

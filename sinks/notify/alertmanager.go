@@ -34,9 +34,9 @@ type Alertmanager struct {
 	Addresses []string // instances of one cluster; each receives every alert
 	Client    *http.Client
 	Authorize func(*http.Request) error
-	// KnownLabel adds the label "known" to the alert of a job that a user has marked.
-	KnownLabel bool
-	ClusterID  string
+	// AddsKnownLabel adds the label "known" to the alert of a job that a user has marked.
+	AddsKnownLabel bool
+	ClusterID      string
 	// UpgradedAt returns since when every node sends ClusterID, in Unix milliseconds, or 0 until then. It may be nil.
 	UpgradedAt func() int64
 
@@ -137,13 +137,13 @@ func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now ti
 			"cluster":   cluster,
 			"job_name":  c.Job,
 			"group":     c.Group,
-			"name":      c.Name,
-			"start":     c.Start,
+			"name":      c.Subject,
+			"start":     c.PlannedStartID,
 		},
 		Annotations: map[string]string{
 			"summary":         c.Title,
 			"description":     strings.TrimSpace(c.Reason + "\n" + c.Output),
-			"command":         c.Command,
+			"command":         c.DetailsCommand,
 			"job_description": c.Description,
 		},
 		StartsAt: c.Since,
@@ -171,7 +171,7 @@ func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now ti
 	}
 
 	// End a resolved alert. A test alert stays open, because otherwise Alertmanager would not notify anyone of it.
-	if c.Over && c.Kind != kindTest {
+	if c.Resolved && c.Kind != kindTest {
 		out.EndsAt = c.Time
 	}
 

@@ -35,7 +35,7 @@ func (a *Alertmanager) clusterLabelsOf(c *Change, name string) (labels []string)
 	}
 
 	isTaken := false
-	for _, open := range a.open[alertKey{alertNames[c.Kind], c.Job, c.Name}] {
+	for _, open := range a.open[alertKey{alertNames[c.Kind], c.Job, c.Subject}] {
 		if open.clusterID == a.ClusterID && !slices.Contains(labels, open.label) {
 			labels = append(labels, open.label)
 		}

@@ -140,7 +140,7 @@ func TestOpenAlertKeepsItsLabelsAfterUpgrade(t *testing.T) {
 				f.put(toAlertmanagerAlert(name, &change, alertVariant{}, time.Now()))
 
 				leader := f.newLeader("one")
-				leader.UpgradedAt = func() int64 { return failure.Since + 1000 }
+				leader.UpgradedAt = func() int64 { return failure.SinceMillis + 1000 }
 
 				f.send(leader, name, failure)
 				f.send(f.newLeader("one"), "renamed", recovery)

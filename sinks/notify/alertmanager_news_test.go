@@ -29,13 +29,13 @@ func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 		plain, withLabel string // each alert's labels "news" and "known", after + if it fires and - if it ends
 	}{
 		{"first message", report{}, "+", "+"},
-		{"news", report{News: 5}, "+ +5", "+ +5"},
-		{"mark", report{EndedNews: 5, WasMarked: true, Problem: known}, "+ -5", "+true - -5"},
-		{"further news", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8", "+true +8"},
-		{"repeat", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8", "+true +8"},
-		{"recovery", report{EndedNews: 8, WasMarked: true}, "- -8", "-true -8"},
+		{"news", report{LastAdditionID: 5}, "+ +5", "+ +5"},
+		{"mark", report{EndedAdditionID: 5, WasMarkedKnown: true, Problem: known}, "+ -5", "+true - -5"},
+		{"further news", report{LastAdditionID: 8, EndedAdditionID: 5, WasMarkedKnown: true}, "+ +8", "+true +8"},
+		{"repeat", report{LastAdditionID: 8, EndedAdditionID: 5, WasMarkedKnown: true}, "+ +8", "+true +8"},
+		{"recovery", report{EndedAdditionID: 8, WasMarkedKnown: true}, "- -8", "-true -8"},
 		{"next alert", report{}, "+", "+"},
-		{"next mark", report{WasMarked: true, Problem: known}, "+", "+true -"},
+		{"next mark", report{WasMarkedKnown: true, Problem: known}, "+", "+true -"},
 	}
 	var received []alertmanagerAlert
 	firing := map[string]alertmanagerAlert{}
@@ -53,7 +53,7 @@ func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 
 	for _, hasLabel := range []bool{false, true} {
 		sender := &Alertmanager{
-			Addresses: []string{server.URL}, Client: client, KnownLabel: hasLabel,
+			Addresses: []string{server.URL}, Client: client, AddsKnownLabel: hasLabel,
 			Authorize: func(*http.Request) error { return nil },
 		}
 		for _, step := range steps {
@@ -82,7 +82,7 @@ func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 
 func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
 	event := alertEvent(1, model.AlertFailed, true)
-	event.Since = event.Millis
+	event.SinceMillis = event.Millis
 	event.Report = &model.ProblemReport{}
 	change := newTestComposer("").changeFromEvent(&event, false)
 	endsAfter := func(d time.Duration) int {
@@ -96,7 +96,7 @@ func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
 
 func TestNewsThatHasEndedFiresForAMinute(t *testing.T) {
 	event := alertEvent(1, model.AlertFailed, false)
-	event.Report = &model.ProblemReport{PastNews: 5}
+	event.Report = &model.ProblemReport{PastAdditionID: 5}
 	change := newTestComposer("").changeFromEvent(&event, false)
 
 	alerts := new(Alertmanager).alertsOf("", &change, time.Date(2027, 1, 1, 3, 0, 0, 0, time.UTC))

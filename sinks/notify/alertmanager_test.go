@@ -79,14 +79,14 @@ func TestChannelRepeatsActiveAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender := &scriptedSender{}
 		c := &Channel{
-			Name:     "ops",
-			Sender:   sender,
-			Composer: newTestComposer("x"),
-			Ended:    func() []sinks.Record { return nil },
-			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, model.AlertFailed, false)} },
+			Name:           "ops",
+			Sender:         sender,
+			Composer:       newTestComposer("x"),
+			ResolvedAlerts: func() []sinks.Record { return nil },
+			OpenAlerts:     func() []sinks.Record { return []sinks.Record{alertEvent(1, model.AlertFailed, false)} },
 		}
 		for range 10 {
-			c.Keep(t.Context(), sinks.StatusReporter{})
+			c.DoDueWork(t.Context(), sinks.StatusReporter{})
 			time.Sleep(repeatInterval / 2)
 		}
 		if len(sender.messages) != 5 {
@@ -109,18 +109,18 @@ func TestChannelRepeatsResolvedAlerts(t *testing.T) {
 			Name:     "ops",
 			Sender:   sender,
 			Composer: newTestComposer("x"),
-			Ended: func() []sinks.Record {
+			ResolvedAlerts: func() []sinks.Record {
 				return []sinks.Record{jobAlert("before", true), jobAlert("again", true)}
 			},
-			Active: func() []sinks.Record { return []sinks.Record{jobAlert("again", false)} },
+			OpenAlerts: func() []sinks.Record { return []sinks.Record{jobAlert("again", false)} },
 		}
 		repeatedChanges := func() string {
 			sender.messages = nil
-			time.Sleep(c.Keep(t.Context(), sinks.StatusReporter{}).Again)
+			time.Sleep(c.DoDueWork(t.Context(), sinks.StatusReporter{}).NextDelay)
 			var changes []string
 			for _, m := range sender.messages {
 				for _, change := range m.Changes {
-					changes = append(changes, fmt.Sprint(change.Job, " ", change.Over))
+					changes = append(changes, fmt.Sprint(change.Job, " ", change.Resolved))
 				}
 			}
 			return strings.Join(changes, ", ")
@@ -128,7 +128,7 @@ func TestChannelRepeatsResolvedAlerts(t *testing.T) {
 		if got := repeatedChanges(); got != "before true, again false" {
 			t.Error(got)
 		}
-		if err := c.Bring(t.Context(), []sinks.Record{jobAlert("now", true)}, sinks.StatusReporter{}); err != nil {
+		if err := c.Deliver(t.Context(), []sinks.Record{jobAlert("now", true)}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		for range 5 {
@@ -156,7 +156,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	defer s.Close()
 	h := &Heartbeats{
 		Client:  http.DefaultClient,
-		Failing: model.JobProblems{},
+		Failing: model.StallReasons{},
 		Address: func(job string) string {
 			return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
 		},
@@ -174,22 +174,23 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	if !h.Wants(&ok.Event) || !h.Wants(&late.Event) {
 		t.Error("Wants = false for a successful run, want true")
 	}
-	reporter := sinks.StatusReporter{Refused: func(_ uint64, text string) { t.Error(text) }}
-	if err := h.Bring(t.Context(), []sinks.Record{ok}, reporter); err != nil {
+	reporter := sinks.StatusReporter{OnRejected: func(_ uint64, text string) { t.Error(text) }}
+	if err := h.Deliver(t.Context(), []sinks.Record{ok}, reporter); err != nil {
 		t.Fatal(err)
 	}
-	status := h.Keep(t.Context(), reporter)
-	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") ||
-		!strings.Contains(status.Problem, " returned HTTP 502") {
+	status := h.DoDueWork(t.Context(), reporter)
+	if status.OldestPendingSeq != 5 || status.NextDelay == 0 || len(calls) != 1 ||
+		!strings.HasPrefix(status.Warning, "a\t") ||
+		!strings.Contains(status.Warning, " returned HTTP 502") {
 		t.Errorf("status = %+v, calls = %v, want one call, a 502 problem and a retry of event 5", status, calls)
 	}
 	fail = false
 	h.pending["a"].nextAttempt = time.Time{} // make the retry due now
-	if err := h.Bring(t.Context(), []sinks.Record{late}, reporter); err != nil {
+	if err := h.Deliver(t.Context(), []sinks.Record{late}, reporter); err != nil {
 		t.Fatal(err)
 	}
 	slices.Sort(calls)
-	if status := h.Keep(t.Context(), reporter); status != (sinks.WorkStatus{}) ||
+	if status := h.DoDueWork(t.Context(), reporter); status != (sinks.WorkStatus{}) ||
 		!slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
 		t.Errorf("status = %+v, calls = %v, want an empty status, a retried and b called once", status, calls)
 	}
@@ -204,7 +205,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 	host, address := strings.TrimPrefix(s.URL, "http://"), s.URL
 	h := &Heartbeats{
 		Client:  http.DefaultClient,
-		Failing: model.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"),
+		Failing: model.ParseStallReasons("backup\twhat the last leader knew\ngone\tx"),
 		Address: func(job string) string {
 			if job == "gone" {
 				return ""
@@ -212,7 +213,8 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 			return address
 		},
 	}
-	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "backup\twhat the last leader knew" {
+	if status := h.DoDueWork(t.Context(),
+		sinks.StatusReporter{}); status.Warning != "backup\twhat the last leader knew" {
 		t.Errorf("new leader's status = %+v, want the previous leader's problem", status)
 	}
 	for text, want := range map[string]string{
@@ -227,23 +229,23 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 	} {
 		response = text
 		finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
-		if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
+		if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		if want != "" {
 			want = "backup\t" + host + " responded: " + want
 		}
-		if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != want {
-			t.Errorf("body %q: problem = %q, want %q", text, status.Problem, want)
+		if status := h.DoDueWork(t.Context(), sinks.StatusReporter{}); status.Warning != want {
+			t.Errorf("body %q: problem = %q, want %q", text, status.Warning, want)
 		}
 	}
 	response = "OK (not found)"
 	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
-	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
+	if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
 	address += "/right"
-	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "" {
+	if status := h.DoDueWork(t.Context(), sinks.StatusReporter{}); status.Warning != "" {
 		t.Errorf("status after the address changed = %+v, want no problem", status)
 	}
 }
@@ -254,16 +256,16 @@ func TestHeartbeatsStopRetryingRemovedURL(t *testing.T) {
 	address := s.URL
 	h := &Heartbeats{
 		Client:  s.Client(),
-		Failing: model.JobProblems{},
+		Failing: model.StallReasons{},
 		Address: func(string) string { return address },
 	}
 	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
-	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
+	if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
 
 	address = ""
-	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status != (sinks.WorkStatus{}) {
+	if status := h.DoDueWork(t.Context(), sinks.StatusReporter{}); status != (sinks.WorkStatus{}) {
 		t.Errorf("status after the address was removed = %+v, want nothing pending", status)
 	}
 }

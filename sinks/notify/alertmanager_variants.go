@@ -37,20 +37,20 @@ func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []aler
 		return nil // a repeat brings the end
 	}
 	report := cmp.Or(c.report, &model.ProblemReport{})
-	own := alertVariant{known: a.KnownLabel && report.WasMarked}
+	own := alertVariant{known: a.AddsKnownLabel && report.WasMarkedKnown}
 	alerts := []alertmanagerAlert{toAlertmanagerAlert(cluster, c, own, now)}
-	if report.News != 0 {
-		alerts = append(alerts, toAlertmanagerAlert(cluster, c, alertVariant{news: report.News}, now))
+	if report.LastAdditionID != 0 {
+		alerts = append(alerts, toAlertmanagerAlert(cluster, c, alertVariant{news: report.LastAdditionID}, now))
 	}
-	if report.PastNews != 0 && report.PastNews != report.News {
-		alert := toAlertmanagerAlert(cluster, c, alertVariant{news: report.PastNews}, now)
+	if report.PastAdditionID != 0 && report.PastAdditionID != report.LastAdditionID {
+		alert := toAlertmanagerAlert(cluster, c, alertVariant{news: report.PastAdditionID}, now)
 		alert.EndsAt = now.Add(minAlertDuration).UTC().Format(time.RFC3339)
 		alerts = append(alerts, alert)
 	}
 
 	ended := *c
-	if !c.Over {
-		ended.Over = true
+	if !c.Resolved {
+		ended.Resolved = true
 		ended.Title = "Continued in another alert: " + c.Title
 	}
 	supersede := func(variant alertVariant) {
@@ -61,8 +61,8 @@ func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []aler
 	if own.known {
 		supersede(alertVariant{})
 	}
-	if report.EndedNews != 0 {
-		supersede(alertVariant{news: report.EndedNews})
+	if report.EndedAdditionID != 0 {
+		supersede(alertVariant{news: report.EndedAdditionID})
 	}
 	return alerts
 }

@@ -24,9 +24,9 @@ const (
 	collectInterval = 500 * time.Millisecond
 )
 
-// backgroundDelivery is a goroutine that delivers one message, or does the work of Channel.Keep.
+// backgroundDelivery is a goroutine that delivers one message, or does the work of Channel.DoDueWork.
 type backgroundDelivery struct {
-	events  []sinks.Record // nil for the work of Channel.Keep
+	events  []sinks.Record // nil for the work of Channel.DoDueWork
 	started time.Time
 	problem atomic.Pointer[string] // why the last attempt failed, or nil
 
@@ -56,7 +56,7 @@ func (c *Channel) sendInBackground(ctx context.Context, events []sinks.Record, r
 			return nil
 		}
 		if problem := c.deliveryProblem(); problem != "" {
-			reporter.Problem(problem)
+			reporter.OnBlocked(problem)
 		}
 		select {
 		case <-ctx.Done():
@@ -87,7 +87,7 @@ func (c *Channel) advanceDeliveries(ctx context.Context, reporter sinks.StatusRe
 			return false
 		}
 		for seq, text := range d.refusals {
-			reporter.Refused(seq, text)
+			reporter.OnRejected(seq, text)
 		}
 		c.expired = d.channel.expired
 		c.problem = d.channel.problem
@@ -116,7 +116,7 @@ func (c *Channel) canStartDelivery() bool {
 	return len(c.deliveries) < maxDeliveries && !slices.ContainsFunc(c.deliveries, isBusy)
 }
 
-// startDelivery starts a goroutine that sends the events as one message. Without events, it calls Keep.
+// startDelivery starts a goroutine that sends the events as one message. Without events, it calls DoDueWork.
 func (c *Channel) startDelivery(ctx context.Context, events []sinks.Record) {
 	d := &backgroundDelivery{
 		events: events, started: time.Now(), done: make(chan struct{}), refusals: map[uint64]string{},
@@ -125,21 +125,21 @@ func (c *Channel) startDelivery(ctx context.Context, events []sinks.Record) {
 		},
 	}
 	reporter := sinks.StatusReporter{
-		Problem: func(text string) { d.problem.Store(&text) },
-		Refused: func(seq uint64, text string) { d.refusals[seq] = text },
+		OnBlocked:  func(text string) { d.problem.Store(&text) },
+		OnRejected: func(seq uint64, text string) { d.refusals[seq] = text },
 	}
 	c.deliveries = append(c.deliveries, d)
 	go func() {
 		defer close(d.done)
 		if events == nil {
-			d.channel.Keep(ctx, reporter)
+			d.channel.DoDueWork(ctx, reporter)
 		} else {
 			_ = d.channel.sendAsOneMessage(ctx, events, reporter) // fails only if ctx is done
 		}
 	}()
 }
 
-// Wait waits for the goroutines of a Concurrent channel. They end when the context of Bring and Keep does.
+// Wait waits for the goroutines of a Concurrent channel. They end when the context of Bring and DoDueWork does.
 func (c *Channel) Wait() {
 	for _, d := range c.deliveries {
 		<-d.done

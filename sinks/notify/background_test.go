@@ -35,7 +35,7 @@ func startWebhookRig(t *testing.T, respond func(ctx context.Context, jobs string
 		_ = json.NewDecoder(req.Body).Decode(&m)
 		jobs := ""
 		for _, c := range m.Changes {
-			jobs += map[bool]string{false: "+", true: "-"}[c.Over] + c.Job
+			jobs += map[bool]string{false: "+", true: "-"}[c.Resolved] + c.Job
 		}
 		status := respond(req.Context(), jobs)
 		w.WriteHeader(status)
@@ -50,7 +50,8 @@ func startWebhookRig(t *testing.T, respond func(ctx context.Context, jobs string
 		Authorize: func(*http.Request) error { return nil },
 	}}
 	reader := sinks.Reader{
-		Name: "notify:ops", Feed: r, Marks: r, Place: channel, Every: MinInterval, Log: slog.New(slog.DiscardHandler),
+		Name: "notify:ops", Feed: r, Cursors: r, Destination: channel, MinInterval: MinInterval,
+		Log: slog.New(slog.DiscardHandler),
 	}
 
 	var running sync.WaitGroup
@@ -79,11 +80,11 @@ func (r *webhookRig) add(pause time.Duration, changes ...string) {
 // assert checks the accepted messages, and the event at which the next leader would resume.
 func (r *webhookRig) assert(t *testing.T, accepted string, next uint64, hasProblem bool) {
 	t.Helper()
-	cursor := r.Mark("")
+	cursor := r.Load("")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	got := strings.Join(r.accepted, " ")
-	if got != accepted || cursor.Next != next || (cursor.Problem != "") != hasProblem {
+	if got != accepted || cursor.Next != next || (cursor.StallReason != "") != hasProblem {
 		t.Errorf("accepted %q, cursor %+v, want %q, event %d, problem: %t", got, cursor, accepted, next, hasProblem)
 	}
 }
@@ -99,21 +100,21 @@ func (r *webhookRig) Records(from uint64, yield func(sinks.Record) bool) error {
 	return nil
 }
 
-func (r *webhookRig) Moved() <-chan struct{} {
+func (r *webhookRig) Changed() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.moved
 }
 
-func (*webhookRig) Begin() uint64 { return 1 }
+func (*webhookRig) NextEventSeq() uint64 { return 1 }
 
-func (r *webhookRig) Mark(string) model.FeedReader {
+func (r *webhookRig) Load(string) model.FeedReader {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.cursor
 }
 
-func (r *webhookRig) Move(_ context.Context, cursor model.FeedReader) error {
+func (r *webhookRig) Save(_ context.Context, cursor model.FeedReader) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cursor = cursor
@@ -213,10 +214,10 @@ func TestHangingReceiverIsProblemUntilItAnswers(t *testing.T) {
 		})
 
 		r.add(time.Minute, "+backup")
-		whileHanging := r.Mark("").Problem
+		whileHanging := r.Load("").StallReason
 		time.Sleep(5 * time.Minute)
 
-		if afterward := r.Mark("").Problem; whileHanging == "" || afterward != "" {
+		if afterward := r.Load("").StallReason; whileHanging == "" || afterward != "" {
 			t.Errorf("problem = %q, then %q, want one that ends", whileHanging, afterward)
 		}
 	})

@@ -48,10 +48,10 @@ type Sender interface {
 // RejectionError is the error that a Sender returns when the receiver understood the request but rejected the message.
 type RejectionError struct {
 	Err error
-	// Content is true if the receiver rejected this message's content, and may accept a different message.
-	Content bool
-	// Wait is how long the receiver asked the sender to wait before the next attempt, or 0.
-	Wait time.Duration
+	// IsAboutContent is true if the receiver rejected this message's content, and may accept a different message.
+	IsAboutContent bool
+	// RetryAfter is how long the receiver asked the sender to wait before the next attempt, or 0.
+	RetryAfter time.Duration
 
 	unavailable bool // the receiver, or a proxy in front of it, reported an outage
 }
@@ -69,12 +69,12 @@ type Channel struct {
 	// OutputOnly makes the channel deliver only the output of runs. If it is false, the channel delivers everything
 	// except that output.
 	OutputOnly bool
-	// Active returns the alerts that are still open, and Ended returns the most recently resolved ones. Set both only
-	// if the receiver needs alerts to be resent periodically, as Alertmanager does. Ended is called only once, after
-	// this node becomes the leader.
-	Active, Ended func() []sinks.Record
-	// Concurrent lets Bring return while a slow message is still being delivered. Sender must then be safe for
-	// concurrent use, Active must be nil, and the caller must keep calling Keep, and finally Wait.
+	// OpenAlerts returns the alerts that are still open, and ResolvedAlerts returns the most recently resolved ones.
+	// Set both only if the receiver needs alerts to be resent periodically, as Alertmanager does. ResolvedAlerts is
+	// called only once, after this node becomes the leader.
+	OpenAlerts, ResolvedAlerts func() []sinks.Record
+	// Concurrent lets Deliver return while a slow message is still being delivered. Sender must then be safe for
+	// concurrent use, OpenAlerts must be nil, and the caller must keep calling DoDueWork, and finally RetryAfter.
 	Concurrent bool
 
 	nextRepeat time.Time
@@ -96,19 +96,19 @@ func (c *Channel) Wants(e *model.Event) bool {
 	return isOutput == c.OutputOnly && slices.Contains(e.Channels, c.Name)
 }
 
-// Bring implements sinks.Destination. It sends the events as one message, or as one message per run if c.OutputOnly is
-// set.
+// Deliver implements sinks.Destination. It sends the events as one message, or as one message per run if c.OutputOnly
+// is set.
 //
-// If delivery fails, it retries until the events are a day old. If the receiver rejects a message, Bring shortens or
+// If delivery fails, it retries until the events are a day old. If the receiver rejects a message, Deliver shortens or
 // splits the message.
-func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+func (c *Channel) Deliver(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if c.OutputOnly {
 		return c.sendOutputs(ctx, events, reporter)
 	}
 
-	// Remember the resolved alerts, so that Keep can resend them.
+	// Remember the resolved alerts, so that DoDueWork can resend them.
 	for i := range events {
-		if c.Active != nil && events[i].Type == model.EventAlertEnded {
+		if c.OpenAlerts != nil && events[i].Type == model.EventAlertEnded {
 			c.resolved = append(c.resolved, events[i])
 		}
 	}
@@ -125,17 +125,17 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	return d.sendAll(ctx)
 }
 
-// Keep implements sinks.Destination. Once per repeatInterval, it does whichever of these applies:
+// DoDueWork implements sinks.Destination. Once per repeatInterval, it does whichever of these applies:
 //   - It resends the alerts that are open or were recently resolved, if c.Active is set.
 //   - It retries the mails that the server has deferred.
 //   - It sends a notice about an expired message. The channel counts as failing until the receiver accepts one.
 //
-// The returned status says when to call Keep again.
-func (c *Channel) Keep(ctx context.Context, reporter sinks.StatusReporter) sinks.WorkStatus {
+// The returned status says when to call DoDueWork again.
+func (c *Channel) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) sinks.WorkStatus {
 	c.advanceDeliveries(ctx, reporter)
 	email, _ := c.Sender.(*Email)
 	hasDeferredMail := email != nil && email.hasDeferredMail()
-	if c.Active == nil && c.expired == nil && !hasDeferredMail {
+	if c.OpenAlerts == nil && c.expired == nil && !hasDeferredMail {
 		return c.status(0)
 	}
 	if wait := time.Until(c.nextRepeat); wait > 0 {
@@ -155,7 +155,7 @@ func (c *Channel) Keep(ctx context.Context, reporter sinks.StatusReporter) sinks
 	}
 	var err error
 	wait := repeatInterval
-	if c.Active != nil {
+	if c.OpenAlerts != nil {
 		err = c.resendAlerts(ctx, c.alertsToResend())
 	}
 	if err != nil {
@@ -173,19 +173,19 @@ func (c *Channel) Keep(ctx context.Context, reporter sinks.StatusReporter) sinks
 	return c.status(wait)
 }
 
-// status returns what the channel has pending. again is the delay until Keep has work, or 0.
+// status returns what the channel has pending. again is the delay until DoDueWork has work, or 0.
 func (c *Channel) status(again time.Duration) sinks.WorkStatus {
-	status := sinks.WorkStatus{Again: again, Problem: cmp.Or(c.deliveryProblem(), c.problem)}
+	status := sinks.WorkStatus{NextDelay: again, Warning: cmp.Or(c.deliveryProblem(), c.problem)}
 	if len(c.deliveries) > 0 {
-		status.Again = collectInterval
+		status.NextDelay = collectInterval
 	}
 	pending := c.pendingEvents()
 	if email, ok := c.Sender.(*Email); ok {
 		pending = append(pending, email.deferredEvents()...)
-		status.Problem = cmp.Or(status.Problem, email.recipientProblem())
+		status.Warning = cmp.Or(status.Warning, email.recipientProblem())
 	}
 	if len(pending) > 0 {
-		status.Oldest = slices.Min(pending)
+		status.OldestPendingSeq = slices.Min(pending)
 	}
 	return status
 }
@@ -199,7 +199,7 @@ func (c *Channel) clearProblem() {
 func (c *Channel) alertsToResend() []Change {
 	// Update the list of recently resolved alerts. The first call adds those from before this node became the leader.
 	if c.nextRepeat.IsZero() {
-		c.resolved = append(c.Ended(), c.resolved...)
+		c.resolved = append(c.ResolvedAlerts(), c.resolved...)
 	}
 	// An instance that was down for longer has forgotten its alerts.
 	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool {
@@ -209,7 +209,7 @@ func (c *Channel) alertsToResend() []Change {
 		c.resolved = c.resolved[excess:]
 	}
 
-	events := slices.Concat(c.resolved, c.Active())
+	events := slices.Concat(c.resolved, c.OpenAlerts())
 	if len(events) == 0 {
 		return nil
 	}

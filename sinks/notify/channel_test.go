@@ -19,17 +19,17 @@ type fakeHistory struct {
 	gaps   []model.OutputGap
 }
 
-func (h fakeHistory) Wrong(run uint64, limit int) []model.Target {
+func (h fakeHistory) FailedTargets(run uint64, limit int) []model.Target {
 	if run != 7 {
 		return nil
 	}
 	return []model.Target{
-		{Machine: "db07", State: model.Failed, Code: 3, Stored: uint64(len(h.output))},
+		{Machine: "db07", State: model.Failed, Code: 3, StoredBytes: uint64(len(h.output))},
 		{Machine: "db09", State: model.Unreachable, Text: "no sign"},
 	}[:min(limit, 2)]
 }
 
-func (h fakeHistory) Output(_ model.TargetRef, off int64, p []byte) (int, error) {
+func (h fakeHistory) ReadOutput(_ model.TargetRef, off int64, p []byte) (int, error) {
 	return strings.NewReader(h.output).ReadAt(p, off)
 }
 
@@ -40,11 +40,11 @@ func (h fakeHistory) Gaps(model.TargetRef) ([]model.OutputGap, error) { return h
 func newTestComposer(output string) *Composer {
 	h := fakeHistory{output: output}
 	return &Composer{
-		Cluster: "c",
-		Name:    func() string { return "prod" },
-		Runs:    h,
-		Outputs: h,
-		Page: func(job, run string) string {
+		Cluster:     "c",
+		ClusterName: func() string { return "prod" },
+		Runs:        h,
+		Outputs:     h,
+		PageURL: func(job, run string) string {
 			return "https://sp/" + job + "/" + run
 		},
 	}
@@ -53,14 +53,14 @@ func newTestComposer(output string) *Composer {
 // alertEvent returns an alert event of the given kind. Events with different seq values have different IDs.
 func alertEvent(seq uint64, kind model.AlertKind, resolved bool) sinks.Record {
 	e := model.Event{
-		Seq:      seq,
-		Millis:   time.Now().UnixMilli(),
-		Type:     model.EventAlertRaised,
-		Job:      "back up",
-		Group:    "db",
-		State:    string(kind),
-		Channels: []string{"ops"},
-		Since:    time.Now().Add(-90 * time.Minute).UnixMilli(),
+		Seq:         seq,
+		Millis:      time.Now().UnixMilli(),
+		Type:        model.EventAlertRaised,
+		Job:         "back up",
+		Group:       "db",
+		State:       string(kind),
+		Channels:    []string{"ops"},
+		SinceMillis: time.Now().Add(-90 * time.Minute).UnixMilli(),
 	}
 	switch {
 	case resolved:
@@ -70,7 +70,7 @@ func alertEvent(seq uint64, kind model.AlertKind, resolved bool) sinks.Record {
 	case kind == model.AlertFailed:
 		e.Run = "backup_1"
 		e.Ref.Run = 7
-		e.OK = 10
+		e.OKCount = 10
 		e.Counted = 12
 		e.Code = 3
 	case kind == model.AlertMissed:
@@ -80,7 +80,7 @@ func alertEvent(seq uint64, kind model.AlertKind, resolved bool) sinks.Record {
 	case kind == model.AlertLate:
 		e.Code, e.Millis = 1795392000, 1795392000_000+90*60_000
 	}
-	return sinks.Record{Event: e, Stored: fmt.Append(nil, seq)}
+	return sinks.Record{Event: e, Encoded: fmt.Append(nil, seq)}
 }
 
 func TestComposeTitleAndText(t *testing.T) {
@@ -154,7 +154,7 @@ func TestComposeLimitsSize(t *testing.T) {
 			len(m.Text), len(m.Changes), m.Text)
 	}
 	if short := newTestComposer("x").shortenMessage(m, formNoOutput); len(short.Changes) != maxDetailedChanges ||
-		short.LeftOut != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
+		short.OmittedChanges != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
 		t.Errorf("shortened message = %+v, want maxDetailedChanges changes, same ID and title", short)
 	}
 }
@@ -227,18 +227,18 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var problems, rejected []string
 		reporter := sinks.StatusReporter{
-			Problem: func(text string) { problems = append(problems, text) },
-			Refused: func(event uint64, text string) { rejected = append(rejected, fmt.Sprint(event, text)) },
+			OnBlocked:  func(text string) { problems = append(problems, text) },
+			OnRejected: func(event uint64, text string) { rejected = append(rejected, fmt.Sprint(event, text)) },
 		}
 		mustDeliver := func(sender *scriptedSender, events ...sinks.Record) {
 			channel := &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}
-			if err := channel.Bring(t.Context(), events, reporter); err != nil {
+			if err := channel.Deliver(t.Context(), events, reporter); err != nil {
 				t.Error(err)
 			}
 		}
 		downErr := errors.New("it is down")
 		flaky := &scriptedSender{
-			errs: []error{downErr, &RejectionError{Err: downErr, Wait: 5 * time.Minute}, downErr, nil},
+			errs: []error{downErr, &RejectionError{Err: downErr, RetryAfter: 5 * time.Minute}, downErr, nil},
 		}
 		mustDeliver(flaky, alertEvent(1, model.AlertFailed, false))
 		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
@@ -246,7 +246,7 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 			t.Errorf("attempts at %v, problems %v, want 4 attempts, first waits 1s and 5m, 3 problems",
 				flaky.times, problems)
 		}
-		longWait := &scriptedSender{errs: []error{&RejectionError{Err: downErr, Wait: 23 * time.Hour}, nil}}
+		longWait := &scriptedSender{errs: []error{&RejectionError{Err: downErr, RetryAfter: 23 * time.Hour}, nil}}
 		mustDeliver(longWait, alertEvent(1, model.AlertFailed, false))
 		if pause := longWait.times[1].Sub(longWait.times[0]); pause != maxRequestedDelay {
 			t.Errorf("waited %s when asked to wait 23h, want maxRequestedDelay", pause)
@@ -290,7 +290,7 @@ func (s *selectiveSender) Send(_ context.Context, m *Message) error {
 // A message with rejected content is shortened, and is dropped if the receiver accepts only a notice. If the receiver
 // rejects everything, the problem is not the content, and the message is retried.
 func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
-	contentErr := &RejectionError{Err: errors.New("answers 400"), Content: true}
+	contentErr := &RejectionError{Err: errors.New("answers 400"), IsAboutContent: true}
 	rejectLongerThan := func(maxLen int, err error) func(*Message) error {
 		return func(m *Message) error {
 			if len(m.Text) > maxLen || strings.Contains(m.Text, "EICAR") {
@@ -332,7 +332,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 			return func(m *Message) error {
 				n++
 				if n%2 == 0 {
-					return &RejectionError{Err: errors.New("answers 429"), Wait: time.Second}
+					return &RejectionError{Err: errors.New("answers 429"), RetryAfter: time.Second}
 				}
 				return rejectLongerThan(1500, contentErr)(m)
 			}
@@ -356,11 +356,13 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 			}
 			var rejected []string
 			reporter := sinks.StatusReporter{
-				Problem: func(string) {}, Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+				OnBlocked: func(string) {}, OnRejected: func(_ uint64, text string) {
+					rejected = append(rejected, text)
+				},
 			}
 			receiver, start := &selectiveSender{check: test.newCheck()}, time.Now()
 			channel := &Channel{Name: "ops", Sender: receiver, Composer: newTestComposer("EICAR")}
-			if err := channel.Bring(t.Context(), events, reporter); err != nil {
+			if err := channel.Deliver(t.Context(), events, reporter); err != nil {
 				t.Fatal(err)
 			}
 			elapsed := time.Since(start)

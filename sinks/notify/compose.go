@@ -38,19 +38,20 @@ const (
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
-	// Wrong returns up to limit failed targets of a run, including those of earlier attempts that were not retried.
-	Wrong(run uint64, limit int) []model.Target
+	// FailedTargets returns up to limit failed targets of a run, including those of earlier attempts that were not
+	// retried.
+	FailedTargets(run uint64, limit int) []model.Target
 	// Retries returns how many failed attempts came before the given run. It returns 0 if the run is not a retry.
 	Retries(run uint64) int
 }
 
 // Composer builds messages from events. All fields except Target, LastSuccess and Description are required.
 type Composer struct {
-	Cluster string        // cluster ID
-	Name    func() string // returns the cluster's display name
-	// Page returns the URL of a run's web page. It returns the job's page if run is empty, and the home page if both
+	Cluster     string        // cluster ID
+	ClusterName func() string // returns the cluster's display name
+	// PageURL returns the URL of a run's web page. It returns the job's page if run is empty, and the home page if both
 	// are empty. The result is "" if the web UI has no address that users could reach.
-	Page    func(job, run string) string
+	PageURL func(job, run string) string
 	Runs    RunHistory
 	Outputs sinks.OutputStore
 	// Targets calls yield for each target of the run with the given ID, until yield returns false. It starts at the
@@ -62,8 +63,8 @@ type Composer struct {
 	LastSuccess func(run uint64) (model.Target, bool)
 	// Description returns a job's description, or "" if it has none or no longer exists.
 	Description func(job string) string
-	// HasShrunk reports whether the cluster has had three voters, and now has fewer. It may be nil.
-	HasShrunk func() bool
+	// HasLostVoters reports whether the cluster has had three voters, and now has fewer. It may be nil.
+	HasLostVoters func() bool
 }
 
 // compose builds one message for the events, with one Change for each. It skips output events whose output is blank,
@@ -98,7 +99,7 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 // newMessage builds a message from changes, which must not be empty.
 func (c *Composer) newMessage(changes []Change) *Message {
 	m := &Message{
-		Cluster: c.Name(),
+		Cluster: c.ClusterName(),
 		State:   "ok",
 		Title:   summaryTitle(changes),
 		Text:    formatChanges(changes, maxChatTextBytes),
@@ -106,7 +107,7 @@ func (c *Composer) newMessage(changes []Change) *Message {
 		Changes: changes,
 	}
 	for _, change := range latestChangePerJobOrAlert(changes) {
-		isOpenProblem := !change.Over && change.Kind != kindOutput // Over means resolved
+		isOpenProblem := !change.Resolved && change.Kind != kindOutput // Over means resolved
 		if isOpenProblem {
 			m.State = "problem"
 		}
@@ -130,19 +131,19 @@ func (c *Composer) newMessage(changes []Change) *Message {
 func (c *Composer) TestMessage(node, channel string) *Message {
 	now := time.Now()
 	return c.newMessage([]Change{{
-		ID:      rand.Text(),
-		Time:    formatTimestamp(now.UnixMilli()),
-		Since:   formatTimestamp(now.UnixMilli()),
-		Kind:    kindTest,
-		Over:    true,
-		Title:   fmt.Sprintf("Test of %s from node %s", channel, node),
-		Reason:  "Nothing is wrong.",
-		Link:    c.homePage(),
-		Command: "spctl notify",
+		ID:             rand.Text(),
+		Time:           formatTimestamp(now.UnixMilli()),
+		Since:          formatTimestamp(now.UnixMilli()),
+		Kind:           kindTest,
+		Resolved:       true,
+		Title:          fmt.Sprintf("Test of %s from node %s", channel, node),
+		Reason:         "Nothing is wrong.",
+		Link:           c.homePage(),
+		DetailsCommand: "spctl notify",
 	}})
 }
 
 // isTest reports whether m is a test message that an operator requested.
 func (m *Message) isTest() bool { return len(m.Changes) == 1 && m.Changes[0].Kind == kindTest }
 
-func (c *Composer) homePage() string { return c.Page("", "") }
+func (c *Composer) homePage() string { return c.PageURL("", "") }

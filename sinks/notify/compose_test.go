@@ -14,10 +14,10 @@ import (
 
 // droppedStartEvent returns an event about a skipped start of the job that alertEvent uses.
 func droppedStartEvent(seq uint64) sinks.Record {
-	return sinks.Record{Stored: fmt.Append(nil, seq), Event: model.Event{
+	return sinks.Record{Encoded: fmt.Append(nil, seq), Event: model.Event{
 		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventStartDropped, Job: "back up", Group: "db",
 		Run: fmt.Sprint("backup_", seq), State: model.StartSkipped, Actor: "alice", Text: "the job\nis paused",
-		Since: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"},
+		SinceMillis: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"},
 	}}
 }
 
@@ -26,7 +26,7 @@ func TestDroppedStartLinksToItsJob(t *testing.T) {
 	change := m.Changes[0]
 	if m.Title != "back up: the start planned for 2027-03-06 02:00 UTC by alice was skipped: the job is paused" ||
 		m.Link != "https://sp/back up/" || change.Kind != "start-dropped" || change.Run != "" ||
-		change.Start != "backup_1" || change.Planned != "2027-03-06T02:00:00Z" {
+		change.PlannedStartID != "backup_1" || change.PlannedTime != "2027-03-06T02:00:00Z" {
 		t.Errorf("message = %+v, want the start's details and the job's link", m)
 	}
 }
@@ -59,9 +59,9 @@ func TestDroppedStartExpiresInAlertmanager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender := &scriptedSender{}
 		none := func() []sinks.Record { return nil }
-		c := &Channel{Sender: sender, Composer: newTestComposer(""), Active: none, Ended: none}
+		c := &Channel{Sender: sender, Composer: newTestComposer(""), OpenAlerts: none, ResolvedAlerts: none}
 		mustDeliver(t, c, []sinks.Record{droppedStartEvent(1)})
-		c.Keep(t.Context(), sinks.StatusReporter{})
+		c.DoDueWork(t.Context(), sinks.StatusReporter{})
 		now := time.Now()
 		alert := toAlertmanagerAlert("prod", &sender.messages[0].Changes[0], alertVariant{}, now)
 		wantLabels := map[string]string{

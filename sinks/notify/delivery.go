@@ -79,7 +79,7 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 		}
 
 		// Report the error, and back off before the next attempt.
-		d.reporter.Problem(err.Error())
+		d.reporter.OnBlocked(err.Error())
 		d.dropExpiredEvents(err)
 		delay := max(d.retryDelay, requestedRetryDelay(err))
 		if len(d.parts) > 0 && !sleep.For(ctx, delay) {
@@ -182,7 +182,7 @@ func (d *messageDelivery) suggestsOutage(err error) bool {
 // shortenOrSplitMessage makes a rejected message smaller for the next attempt. It either leaves out some detail, or
 // splits the message in half.
 func (d *messageDelivery) shortenOrSplitMessage() {
-	needsEveryAlert := d.channel.Active != nil // set only for a receiver such as Alertmanager
+	needsEveryAlert := d.channel.OpenAlerts != nil // set only for a receiver such as Alertmanager
 	if needsEveryAlert {
 		d.form = formNotice // skip the shortened forms
 	} else {
@@ -215,7 +215,7 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 
 	short := d.channel.Composer.shortenMessage(d.message, d.form)
 	isOmitted := func(c Change) bool { return !strings.Contains(short.Text, c.Title) }
-	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
+	return short.OmittedChanges == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
 // isMessageAtFault reports whether delivery fails because of the current message, and not because of the receiver.
@@ -228,7 +228,7 @@ func (d *messageDelivery) isMessageAtFault() bool {
 // dropRejectedMessage reports the events of the current message as rejected, and moves on to the next message.
 func (d *messageDelivery) dropRejectedMessage() {
 	for i := range d.parts[0] {
-		d.reporter.Refused(d.parts[0][i].Seq, fmt.Sprintf("%q was refused: %v", d.message.Title, d.rejectionErr))
+		d.reporter.OnRejected(d.parts[0][i].Seq, fmt.Sprintf("%q was refused: %v", d.message.Title, d.rejectionErr))
 	}
 	d.setPendingMessages(d.parts[1:])
 }
@@ -241,7 +241,7 @@ func (d *messageDelivery) dropExpiredEvents(err error) {
 	events = slices.DeleteFunc(events, func(r sinks.Record) bool {
 		expired := time.Since(time.UnixMilli(r.Millis)) >= maxEventAge
 		if expired {
-			d.reporter.Refused(r.Seq, "not delivered within a day: "+err.Error())
+			d.reporter.OnRejected(r.Seq, "not delivered within a day: "+err.Error())
 		}
 		return expired
 	})
@@ -294,14 +294,14 @@ func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 // isContentRejection reports whether the receiver rejected this message, but may accept another.
 func isContentRejection(err error) bool {
 	rejection, ok := errors.AsType[*RejectionError](err)
-	return ok && rejection.Content
+	return ok && rejection.IsAboutContent
 }
 
 // requestedRetryDelay returns the retry delay that the receiver requested, capped at maxRequestedDelay, or 0 if there
 // is none.
 func requestedRetryDelay(err error) time.Duration {
 	if rejection, ok := errors.AsType[*RejectionError](err); ok {
-		return min(rejection.Wait, maxRequestedDelay)
+		return min(rejection.RetryAfter, maxRequestedDelay)
 	}
 	return 0
 }

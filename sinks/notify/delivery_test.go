@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-var errFiltered = &RejectionError{Err: errors.New("554 message content rejected"), Content: true}
+var errFiltered = &RejectionError{Err: errors.New("554 message content rejected"), IsAboutContent: true}
 
 // failureEvents returns count failures of different jobs. The job names at the given indexes contain "EICAR".
 func failureEvents(count int, filtered ...uint64) []sinks.Record {
@@ -51,10 +51,10 @@ func filteringReceiver(err error, jobs *[]string) *selectiveSender {
 func mustDeliver(t *testing.T, c *Channel, events []sinks.Record) (dropped []uint64) {
 	t.Helper()
 	reporter := sinks.StatusReporter{
-		Problem: func(string) {},
-		Refused: func(event uint64, _ string) { dropped = append(dropped, event) },
+		OnBlocked:  func(string) {},
+		OnRejected: func(event uint64, _ string) { dropped = append(dropped, event) },
 	}
-	if err := c.Bring(t.Context(), events, reporter); err != nil {
+	if err := c.Deliver(t.Context(), events, reporter); err != nil {
 		t.Fatal(err)
 	}
 	return dropped
@@ -152,10 +152,10 @@ func TestRejectedAlertDoesNotBlockOtherAlerts(t *testing.T) {
 	events := failureEvents(30, 4)
 	c := &Channel{
 		Sender: filteringReceiver(errFiltered, &jobs), Composer: newTestComposer("x"),
-		Active: func() []sinks.Record { return events }, Ended: func() []sinks.Record { return nil },
+		OpenAlerts: func() []sinks.Record { return events }, ResolvedAlerts: func() []sinks.Record { return nil },
 	}
 	dropped := mustDeliver(t, c, events)
-	c.Keep(t.Context(), sinks.StatusReporter{})
+	c.DoDueWork(t.Context(), sinks.StatusReporter{})
 	if !slices.Equal(dropped, []uint64{4}) || !slices.Equal(jobs, slices.Repeat(unfilteredJobs(events), 2)) {
 		t.Errorf("dropped %v, delivered %v, want event 4 dropped and the others sent twice", dropped, jobs)
 	}

@@ -24,17 +24,17 @@ const maxDescriptionBytes = 1000
 func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
 	change := Change{
-		ID:     r.ID(c.Cluster),
-		Time:   formatTimestamp(e.Millis),
-		Kind:   model.AlertKind(e.State),
-		Over:   e.Type == model.EventAlertEnded,
-		Since:  formatTimestamp(e.Since),
-		Job:    e.Job,
-		Group:  e.Group,
-		Run:    e.Run,
-		Name:   e.Name,
-		Reason: plain.SingleLine(e.Text, maxLineBytes),
-		Link:   c.Page(e.Job, e.Run),
+		ID:       r.ID(c.Cluster),
+		Time:     formatTimestamp(e.Millis),
+		Kind:     model.AlertKind(e.State),
+		Resolved: e.Type == model.EventAlertEnded,
+		Since:    formatTimestamp(e.SinceMillis),
+		Job:      e.Job,
+		Group:    e.Group,
+		Run:      e.Run,
+		Subject:  e.Name,
+		Reason:   plain.SingleLine(e.Text, maxLineBytes),
+		Link:     c.PageURL(e.Job, e.Run),
 	}
 	if c.Description != nil && e.Job != "" {
 		change.Description = shortenDescription(sanitizeText(c.Description(e.Job)))
@@ -45,10 +45,10 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		c.describeDroppedPlannedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
-		if change.Kind == model.AlertQuorum && change.Over && c.HasShrunk != nil && c.HasShrunk() {
+		if change.Kind == model.AlertQuorum && change.Resolved && c.HasLostVoters != nil && c.HasLostVoters() {
 			change.Title = "The cluster now has fewer than three voters, and can't survive a node failure"
 		}
-	case change.Over: // the job's alert is resolved
+	case change.Resolved: // the job's alert is resolved
 		change.fillFromResolvedEvent(e)
 		change.Title += c.describeSkippedMachines(e.Run)
 	case e.Report != nil && e.Report.Problem.Kind == "": // an unsteady job is ok at the moment
@@ -62,7 +62,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		change.fillFromMissedRunEvent(e)
 	}
 	if e.Report != nil {
-		if !change.Over && (detailed || change.Kind != model.AlertFailed) {
+		if !change.Resolved && (detailed || change.Kind != model.AlertFailed) {
 			change.Reason = strings.TrimSpace(c.describeUnfinishedRun(e) + "\n" + change.Reason)
 		}
 		change.describeReport(e)
@@ -74,7 +74,8 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 // run or ran on only some of its machines.
 func (c *Composer) describeDroppedPlannedStart(change *Change, e *model.Event) {
 	// The title reads "JOB: the start planned for TIME by USER was partly skipped: REASON".
-	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
+	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job,
+		time.UnixMilli(e.SinceMillis).UTC().Format(timeLayout))
 	if e.Actor != "" {
 		change.Title += " by " + plain.SingleLine(e.Actor, maxLineBytes)
 	}
@@ -87,14 +88,14 @@ func (c *Composer) describeDroppedPlannedStart(change *Change, e *model.Event) {
 		change.Title += ": " + change.Reason
 	}
 
-	// In this type of event, Run holds the ID of the planned start, and Since holds its time.
+	// In this type of event, Run holds the ID of the planned start, and SinceMillis holds its time.
 	change.Kind = kindStartDropped
 	change.Reason = ""
 	change.Run = ""
-	change.Start = e.Run
-	change.Planned = change.Since
+	change.PlannedStartID = e.Run
+	change.PlannedTime = change.Since
 	change.Since = change.Time // Alertmanager rejects an alert that would begin after its end
-	change.Link = c.Page(e.Job, "")
+	change.Link = c.PageURL(e.Job, "")
 }
 
 // clusterAlertTexts holds two texts for each kind of cluster alert: the command that shows more details, and the title
@@ -121,17 +122,17 @@ func (c *Change) fillFromClusterAlertEvent(e *model.Event) {
 	texts := clusterAlertTexts[c.Kind]
 	c.Title = c.Reason
 	c.Reason = ""
-	c.Command = texts.command
-	if c.Over { // the alert is resolved
+	c.DetailsCommand = texts.command
+	if c.Resolved { // the alert is resolved
 		if wasRemoved := c.Kind == model.AlertStopped && c.Title != ""; !wasRemoved {
 			c.Title = texts.resolvedTitle + e.Name
 		}
-		c.Command = ""
+		c.DetailsCommand = ""
 	}
 }
 
 func (c *Change) fillFromResolvedEvent(e *model.Event) {
-	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
+	duration := max(time.Duration(e.Millis-e.SinceMillis)*time.Millisecond, time.Second)
 	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
 	if c.isJobRemoval() { // the alert ended only because the job was removed
 		c.Title = e.Job + ": " + e.Text
@@ -167,7 +168,7 @@ func (c *Composer) describeSkippedMachines(run string) string {
 
 func (c *Change) fillFromLateRunEvent(e *model.Event) {
 	due := time.Unix(e.DueSecond(), 0)
-	c.Command = plain.SpctlCommand("why", e.Job)
+	c.DetailsCommand = plain.SpctlCommand("why", e.Job)
 	if e.Text != "" { // the run has finished by now
 		c.Title = e.Job + " " + c.Reason
 		c.Reason = "it was due at " + formatTimeOfDay(due.Unix())
@@ -179,7 +180,7 @@ func (c *Change) fillFromLateRunEvent(e *model.Event) {
 
 func (c *Change) fillFromMissedRunEvent(e *model.Event) {
 	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(e.DueSecond()))
-	c.Command = plain.SpctlCommand("why", e.Job)
+	c.DetailsCommand = plain.SpctlCommand("why", e.Job)
 	if e.MissedStarts() > 1 {
 		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(e.MissedStarts()-1, "time"))
 	}

@@ -177,14 +177,14 @@ func (e *Email) newRejectionError(mails []recipientMail, sendErr error) *Rejecti
 	rejection := &RejectionError{
 		Err: fmt.Errorf("%s: %s%s", e.Server, reason, e.errorHint(sendErr)),
 		// Content means that a shorter message may work.
-		Content: slices.ContainsFunc(mails, func(m recipientMail) bool {
+		IsAboutContent: slices.ContainsFunc(mails, func(m recipientMail) bool {
 			return m.hasContentError() && m.isRejected()
 		}),
 	}
 
 	// If the failure is unrelated to the content, request a delay. The message is then retried unchanged.
 	if !slices.ContainsFunc(mails, recipientMail.hasContentError) {
-		rejection.Wait = minRetryDelay
+		rejection.RetryAfter = minRetryDelay
 	}
 	return rejection
 }

@@ -147,9 +147,9 @@ func TestEmailReportsRejectedRecipient(t *testing.T) {
 	if err != nil || !strings.Contains(log.String(), "not delivered to gone@example.org") {
 		t.Errorf("err = %v, log = %q, want nil and the rejected recipient logged", err, &log)
 	}
-	status := (&Channel{Sender: e}).Keep(t.Context(), sinks.StatusReporter{})
-	if !strings.Contains(status.Problem, "not delivered to gone@example.org") {
-		t.Errorf("the channel's problem is %q, want the rejected recipient", status.Problem)
+	status := (&Channel{Sender: e}).DoDueWork(t.Context(), sinks.StatusReporter{})
+	if !strings.Contains(status.Warning, "not delivered to gone@example.org") {
+		t.Errorf("the channel's problem is %q, want the rejected recipient", status.Warning)
 	}
 }
 
@@ -301,14 +301,14 @@ func TestEmailHandlesRejectedContent(t *testing.T) {
 	e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org", "full@example.org"}}
 	var rejected []string
 	reporter := sinks.StatusReporter{
-		Problem: func(text string) { t.Error(text) },
-		Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+		OnBlocked:  func(text string) { t.Error(text) },
+		OnRejected: func(_ uint64, text string) { rejected = append(rejected, text) },
 	}
 	c := &Channel{Name: "ops", Sender: e, Composer: newTestComposer("EICAR")}
 	mustDeliver := func(job string) {
 		r := alertEvent(uint64(len(job)), model.AlertFailed, false)
 		r.Job = job
-		if err := c.Bring(t.Context(), []sinks.Record{r}, reporter); err != nil {
+		if err := c.Deliver(t.Context(), []sinks.Record{r}, reporter); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -348,23 +348,25 @@ func TestDeferredRecipientDelaysNobodyAndGetsMailsInOrder(t *testing.T) {
 	c, backend := newChannelWithFullMailbox(t)
 
 	mustSendAlert(t, c, false)
-	waiting := c.Keep(t.Context(), sinks.StatusReporter{})
+	waiting := c.DoDueWork(t.Context(), sinks.StatusReporter{})
 	backend.mu.Lock()
 	clear(backend.recipientErrs)
 	backend.mu.Unlock()
 	mustSendAlert(t, c, true)
 	receivedAtOnce := len(backend.received["ops@example.org"])
 	c.nextRepeat = time.Now()
-	done := c.Keep(t.Context(), sinks.StatusReporter{})
+	done := c.DoDueWork(t.Context(), sinks.StatusReporter{})
 
 	if receivedAtOnce != 2 {
 		t.Errorf("ops got %d mails at once, want 2", receivedAtOnce)
 	}
-	if waiting.Again != repeatInterval || !strings.Contains(waiting.Problem, "full@example.org") || done.Problem != "" {
+	if waiting.NextDelay != repeatInterval || !strings.Contains(waiting.Warning, "full@example.org") ||
+		done.Warning != "" {
 		t.Errorf("status = %+v and then %+v, want a problem with the recipient until it has its mails", waiting, done)
 	}
-	if waiting.Oldest != 1 || done.Oldest != 0 {
-		t.Errorf("a new leader resumes at %d and then at %d, want 1 and 0", waiting.Oldest, done.Oldest)
+	if waiting.OldestPendingSeq != 1 || done.OldestPendingSeq != 0 {
+		t.Errorf("a new leader resumes at %d and then at %d, want 1 and 0", waiting.OldestPendingSeq,
+			done.OldestPendingSeq)
 	}
 	for address, got := range backend.received {
 		if len(got) != 2 || !strings.Contains(got[0], "back up failed") || !strings.Contains(got[1], "is ok again") {

@@ -21,7 +21,7 @@ const (
 // outputExcerpt returns the first and last lines of a target's output. It does not wait for output that can't be read
 // yet, because sending the notification is more urgent.
 func (c *Composer) outputExcerpt(t *model.Target) string {
-	outputSize := t.Stored
+	outputSize := t.StoredBytes
 
 	// Read a short output in one piece. Show all of it if the "[…]" marker would replace only one line.
 	if outputSize <= 2*outputReadBytes {
@@ -46,7 +46,7 @@ func (c *Composer) outputExcerpt(t *model.Target) string {
 // omitted, it inserts a line that says so.
 func (c *Composer) readOutput(t *model.Target, start int64, size uint64) string {
 	b := make([]byte, size)
-	n, _ := c.Outputs.Output(t.Ref, start, b)
+	n, _ := c.Outputs.ReadOutput(t.Ref, start, b)
 	gaps, _ := c.Outputs.Gaps(t.Ref)
 	return insertGapPlaceholders(string(b[:n]), start, gaps)
 }

@@ -23,18 +23,18 @@ const (
 // describeFailure fills in a notification about a failing job: the failed machines, and why the first one failed. If
 // detailed is true, it adds an excerpt of that machine's output, and the most frequent failure messages.
 func (c *Composer) describeFailure(change *Change, e *model.Event, detailed bool) {
-	succeeded, total := e.OK, e.Counted
+	succeeded, total := e.OKCount, e.Counted
 	change.Machines = total
 	change.Failed = total - succeeded
-	change.Command = plain.SpctlCommand("why", e.Job)
+	change.DetailsCommand = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 
 	var failures []model.Target
 	if e.Report != nil {
-		change.Failed = e.Report.Problem.Count
+		change.Failed = e.Report.Problem.MachineCount
 		failures = c.reportedFailures(e.Job, &e.Report.Problem)
 	} else {
-		failures = c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1))
+		failures = c.Runs.FailedTargets(e.Ref.Run, max(change.Failed, 1))
 	}
 
 	// Machines that were canceled before they started are only counted, unless no other machine failed.
@@ -45,14 +45,14 @@ func (c *Composer) describeFailure(change *Change, e *model.Event, detailed bool
 		failures = slices.DeleteFunc(failures, wasCanceled)
 		change.NotStarted = count - len(failures)
 		if e.Report != nil { // it lists only the first machines
-			change.NotStarted = e.Report.Problem.Canceled
+			change.NotStarted = e.Report.Problem.CanceledCount
 		}
 	}
 
 	for i := range failures[:min(len(failures), maxNamedMachines)] {
 		change.FailedOn = append(change.FailedOn, failures[i].Machine)
 	}
-	change.Title = change.failureTitle(e.Report != nil && e.Report.Update)
+	change.Title = change.failureTitle(e.Report != nil && e.Report.HasOnlyEnded)
 	if e.FailureStreak() > 1 {
 		change.Title += fmt.Sprintf(" (%d times in a row)", e.FailureStreak())
 	}
@@ -77,10 +77,11 @@ func (c *Composer) addUnnamedFailures(named []model.Target, e *model.Event, coun
 	if e.Report == nil || len(named) >= count {
 		return named
 	}
-	others := slices.DeleteFunc(c.Runs.Wrong(e.Ref.Run, min(count, maxCauseReads+1)), func(t model.Target) bool {
-		isNamed := slices.ContainsFunc(named, func(n model.Target) bool { return n.Machine == t.Machine })
-		return isNamed || failure.WasCanceledBeforeStart(&t)
-	})
+	others := slices.DeleteFunc(c.Runs.FailedTargets(e.Ref.Run, min(count, maxCauseReads+1)),
+		func(t model.Target) bool {
+			isNamed := slices.ContainsFunc(named, func(n model.Target) bool { return n.Machine == t.Machine })
+			return isNamed || failure.WasCanceledBeforeStart(&t)
+		})
 	return append(named, others...)
 }
 
@@ -153,12 +154,12 @@ func (c *Composer) readUsualLines(run uint64) failure.UsualLines {
 
 // readOutputTail returns the whole lines at the end of t's output, or "" if they can't be read immediately.
 func (c *Composer) readOutputTail(t *model.Target, maxBytes uint64) string {
-	outputBytes := t.Stored
+	outputBytes := t.StoredBytes
 	if outputBytes == 0 {
 		return ""
 	}
 	tail := make([]byte, min(outputBytes, maxBytes))
-	n, _ := c.Outputs.Output(t.Ref, int64(outputBytes)-int64(len(tail)), tail) //nolint:gosec // a size of output
+	n, _ := c.Outputs.ReadOutput(t.Ref, int64(outputBytes)-int64(len(tail)), tail) //nolint:gosec // a size of output
 	return failure.TrimPartialFirstLine(tail[:n], outputBytes)
 }
 

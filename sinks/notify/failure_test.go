@@ -18,16 +18,16 @@ type failedMachines struct {
 
 func (h *failedMachines) add(target model.Target, output string) {
 	target.Ref.Target = uint32(len(h.targets))
-	target.Stored = uint64(len(output))
+	target.StoredBytes = uint64(len(output))
 	h.targets = append(h.targets, target)
 	h.outputs = append(h.outputs, output)
 }
 
-func (h *failedMachines) Wrong(_ uint64, limit int) []model.Target {
+func (h *failedMachines) FailedTargets(_ uint64, limit int) []model.Target {
 	return slices.Clone(h.targets[:min(limit, len(h.targets))])
 }
 
-func (h *failedMachines) Output(ref model.TargetRef, offset int64, p []byte) (int, error) {
+func (h *failedMachines) ReadOutput(ref model.TargetRef, offset int64, p []byte) (int, error) {
 	return strings.NewReader(h.outputs[ref.Target]).ReadAt(p, offset)
 }
 
@@ -36,7 +36,7 @@ func (h *failedMachines) composeChange() Change {
 	composer.Runs = h
 	composer.Outputs = h
 	record := alertEvent(1, model.AlertFailed, false)
-	record.Event.OK = 0
+	record.Event.OKCount = 0
 	record.Event.Counted = len(h.targets)
 	record.Event.Code = 1
 	return composer.compose([]sinks.Record{record}).Changes[0]

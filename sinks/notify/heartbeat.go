@@ -34,7 +34,7 @@ type Heartbeats struct {
 
 	// Failing holds the error of each job whose heartbeat URL is failing. The caller initializes it with the errors
 	// that the previous leader reported.
-	Failing model.JobProblems
+	Failing model.StallReasons
 
 	pending map[string]*pendingHeartbeat // by job name
 	lastURL map[string]string            // the URL last requested, by job name
@@ -57,9 +57,9 @@ func (h *Heartbeats) Wants(e *model.Event) bool {
 	return succeeded && h.Address(e.Job) != ""
 }
 
-// Bring implements sinks.Destination. It queues a heartbeat request for each job's newest successful run, and then
+// Deliver implements sinks.Destination. It queues a heartbeat request for each job's newest successful run, and then
 // sends the requests that are due.
-func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+func (h *Heartbeats) Deliver(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if h.pending == nil {
 		h.pending = map[string]*pendingHeartbeat{}
 		h.lastURL = map[string]string{}
@@ -74,13 +74,13 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 		h.pending[e.Job] = beat
 	}
 
-	h.Keep(ctx, reporter) // sends the new heartbeats
+	h.DoDueWork(ctx, reporter) // sends the new heartbeats
 	return ctx.Err()
 }
 
-// Keep implements sinks.Destination. It sends the heartbeats that are due, and schedules retries for those that
+// DoDueWork implements sinks.Destination. It sends the heartbeats that are due, and schedules retries for those that
 // fail.
-func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
+func (h *Heartbeats) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	now := time.Now()
 	h.sendDue(ctx, now)
 	for job, beat := range h.pending {
@@ -92,13 +92,13 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 
 	// The next leader resumes at the oldest event that is still pending.
 	for _, beat := range h.pending {
-		if status.Oldest == 0 || beat.seq < status.Oldest {
-			status.Oldest = beat.seq
+		if status.OldestPendingSeq == 0 || beat.seq < status.OldestPendingSeq {
+			status.OldestPendingSeq = beat.seq
 		}
 	}
-	status.Problem = h.Failing.String()
+	status.Warning = h.Failing.String()
 	if len(h.pending) > 0 {
-		status.Again = minHeartbeatRetryDelay // when to call Keep again
+		status.NextDelay = minHeartbeatRetryDelay // when to call DoDueWork again
 	}
 	return status
 }
@@ -136,7 +136,7 @@ func (h *Heartbeats) finishOrReschedule(job string, beat *pendingHeartbeat, repo
 		delete(h.pending, job)
 		delete(h.Failing, job)
 	case time.Since(beat.pendingSince) >= maxHeartbeatAge:
-		reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr)) // tells operators that it was given up
+		reporter.OnRejected(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr)) // tells operators that it was given up
 		delete(h.pending, job)
 	default:
 		beat.nextAttempt = time.Now().Add(beat.retryDelay)

@@ -10,14 +10,14 @@ import (
 
 // Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/channels.md).
 type Message struct {
-	ID      string   `json:"id"`
-	Cluster string   `json:"cluster"`
-	State   string   `json:"state"` // "problem", or "ok" if there are only resolved alerts and output
-	Title   string   `json:"title"`
-	Text    string   `json:"text"`
-	Link    string   `json:"link,omitempty"`
-	Changes []Change `json:"changes"`
-	LeftOut int      `json:"left_out,omitempty"` // number of changes omitted to shorten the message
+	ID             string   `json:"id"`
+	Cluster        string   `json:"cluster"`
+	State          string   `json:"state"` // "problem", or "ok" if there are only resolved alerts and output
+	Title          string   `json:"title"`
+	Text           string   `json:"text"`
+	Link           string   `json:"link,omitempty"`
+	Changes        []Change `json:"changes"`
+	OmittedChanges int      `json:"left_out,omitempty"` // number of changes omitted to shorten the message
 
 	// shortened is true if the message was shortened after a rejection. An email then uses Text as it is, instead of
 	// rendering Changes at full length.
@@ -33,13 +33,13 @@ type Change struct {
 	Time  string          `json:"time"`
 	Since string          `json:"since,omitempty"` // when the alert began
 	Kind  model.AlertKind `json:"kind"`
-	// Over is true if the alert was resolved, and false for all other changes.
-	Over     bool     `json:"over"`
+	// Resolved is true if the alert was resolved, and false for all other changes.
+	Resolved bool     `json:"over"`
 	Title    string   `json:"title"`
 	Job      string   `json:"job,omitempty"`
 	Group    string   `json:"group,omitempty"`
 	Run      string   `json:"run,omitempty"`
-	Name     string   `json:"name,omitempty"`     // the alert's subject, if that is not a job
+	Subject  string   `json:"name,omitempty"`     // the alert's subject, if that is not a job
 	Retries  int      `json:"retries,omitempty"`  // retries before the run finally failed
 	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result, or that have output
 	Failed   int      `json:"failed,omitempty"`   // how many of those machines failed
@@ -47,25 +47,25 @@ type Change struct {
 	// NotStarted is how many of the failed machines never started, because the run was stopped.
 	NotStarted int `json:"not_started,omitempty"`
 	// Messages lists the most frequent failure messages. Each starts with its machine, or the number of machines.
-	Messages []string `json:"messages,omitempty"`
-	Reason   string   `json:"reason,omitempty"`
-	Output   string   `json:"output,omitempty"` // command output; for a failure, only the first and last lines
-	Link     string   `json:"link,omitempty"`
-	Command  string   `json:"command,omitempty"` // spctl command that shows more details
+	Messages       []string `json:"messages,omitempty"`
+	Reason         string   `json:"reason,omitempty"`
+	Output         string   `json:"output,omitempty"` // command output; for a failure, only the first and last lines
+	Link           string   `json:"link,omitempty"`
+	DetailsCommand string   `json:"command,omitempty"` // spctl command that shows more details
 	// Description is the job's description.
 	Description string `json:"description,omitempty"`
-	// Start and Planned are the ID and the time of a planned start that was dropped.
-	Start   string `json:"start,omitempty"`
-	Planned string `json:"planned,omitempty"`
-	// EndedOn lists the first machines on which the job has stopped failing since the last message.
-	EndedOn []string `json:"ended_on,omitempty"`
-	// Update is true if the change reports no new problem, but the job still has some.
-	Update   bool `json:"update,omitempty"`
+	// PlannedStartID and PlannedTime are the ID and the time of a planned start that was dropped.
+	PlannedStartID string `json:"start,omitempty"`
+	PlannedTime    string `json:"planned,omitempty"`
+	// RecoveredOn lists the first machines on which the job has stopped failing since the last message.
+	RecoveredOn []string `json:"ended_on,omitempty"`
+	// IsUpdate is true if the change reports no new problem, but the job still has some.
+	IsUpdate bool `json:"update,omitempty"`
 	Unsteady bool `json:"unsteady,omitempty"` // the job is reported in summaries
 	Reminder bool `json:"reminder,omitempty"` // the change repeats an open alert
 	Known    bool `json:"known,omitempty"`    // a user has marked the problem as known
-	// Suspended is true if the alert has ended although the job still fails on machines under maintenance.
-	Suspended bool `json:"suspended,omitempty"`
+	// EndedByMaintenance is true if the alert has ended although the job still fails on machines under maintenance.
+	EndedByMaintenance bool `json:"suspended,omitempty"`
 
 	report *model.ProblemReport // nil unless the change is about a job's alert
 	// endedAtOnce is the time of an alert that has ended in the report that began it, or else zero.
@@ -146,7 +146,7 @@ func (c *Change) format() string {
 		output = "\n" + c.Output + "\n"
 	}
 	details := []string{
-		c.formatTimeAndRetries(), c.formatMessages(), c.Reason, output, c.Description, c.Link, c.Command,
+		c.formatTimeAndRetries(), c.formatMessages(), c.Reason, output, c.Description, c.Link, c.DetailsCommand,
 	}
 	for _, line := range details {
 		if line != "" {

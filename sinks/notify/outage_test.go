@@ -43,7 +43,7 @@ func (f *failureFeed) Records(from uint64, yield func(sinks.Record) bool) error 
 		e.Job = fmt.Sprint("job-", seq)
 		e.Run = fmt.Sprint("job-", seq, "_1795399500")
 		e.Ref.Run = seq
-		e.Stored = stored
+		e.Encoded = stored
 		if !yield(e) {
 			break
 		}
@@ -51,15 +51,15 @@ func (f *failureFeed) Records(from uint64, yield func(sinks.Record) bool) error 
 	return nil
 }
 
-func (f *failureFeed) Moved() <-chan struct{} {
+func (f *failureFeed) Changed() <-chan struct{} {
 	moved := make(chan struct{})
 	time.AfterFunc(time.Second, func() { close(moved) })
 	return moved
 }
 
-func (f *failureFeed) Mark(string) model.FeedReader                     { return f.cursor }
-func (f *failureFeed) Begin() uint64                                    { return 1 }
-func (f *failureFeed) Move(_ context.Context, r model.FeedReader) error { f.cursor = r; return nil }
+func (f *failureFeed) Load(string) model.FeedReader                     { return f.cursor }
+func (f *failureFeed) NextEventSeq() uint64                             { return 1 }
+func (f *failureFeed) Save(_ context.Context, r model.FeedReader) error { f.cursor = r; return nil }
 
 // outageSender is a Sender that fails until a given time. It measures the heap while it holds a message.
 type outageSender struct {
@@ -102,12 +102,12 @@ func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
 		r := sinks.Reader{
-			Name:  "notify:ops",
-			Feed:  feed,
-			Marks: feed,
-			Place: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")},
-			Every: MinInterval,
-			Log:   slog.New(slog.DiscardHandler),
+			Name:        "notify:ops",
+			Feed:        feed,
+			Cursors:     feed,
+			Destination: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")},
+			MinInterval: MinInterval,
+			Log:         slog.New(slog.DiscardHandler),
 		}
 		if err := r.Run(ctx); err != nil {
 			t.Fatal(err)

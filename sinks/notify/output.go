@@ -54,7 +54,7 @@ func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, report
 		messageEvents := slices.Concat(part...)
 		firstTarget := messageEvents[0].Ref
 		for c.Composer.isOutputPending(firstTarget) && time.Now().Before(deadline) {
-			reporter.Problem("output is delayed: the leader is still fetching it from other nodes")
+			reporter.OnBlocked("output is delayed: the leader is still fetching it from other nodes")
 			if !sleep.For(ctx, minRetryDelay) {
 				return ctx.Err()
 			}
@@ -84,7 +84,7 @@ func groupEventsByRun(events []sinks.Record) (runs [][]sinks.Record) {
 // isOutputPending reports whether this node has yet to fetch a target's output from other nodes.
 func (c *Composer) isOutputPending(ref model.TargetRef) bool {
 	// Try to read the first byte.
-	_, err := c.Outputs.Output(ref, 0, make([]byte, 1))
+	_, err := c.Outputs.ReadOutput(ref, 0, make([]byte, 1))
 	return errors.Is(err, sinks.ErrOutputPending)
 }
 
@@ -122,13 +122,13 @@ func (c *Composer) fillChangeWithOutput(
 	change.Machines = output.machineCount()
 	change.Failed = output.failed
 	change.Retries = c.Runs.Retries(e.Ref.Run)
-	change.Command = plain.SpctlCommand("logs", e.Run)
+	change.DetailsCommand = plain.SpctlCommand("logs", e.Run)
 	change.Output = output.format(maxBytes)
 	change.runOutput = output
 	budget.textBytes -= len(change.Output)
 
 	switch {
-	case e.Again: // one machine's result arrived late
+	case e.IsLateResult: // one machine's result arrived late
 		change.Title = fmt.Sprintf("Output of %s on %s (late result)", e.Job, machineLabel(e.Machine))
 	case change.Machines == 1 && len(output.groups) == 1:
 		change.Title = fmt.Sprintf("Output of %s on %s", e.Job, output.groups[0].machines[0])
@@ -156,20 +156,20 @@ func (c *Composer) collectOutput(e *model.Event, budget *outputBudget, maxBytes 
 
 	// The event covers machines that printed something, starting at e.Ref. A machine whose result arrived late is not
 	// among them, and has an event of its own.
-	expected := cmp.Or(e.Counted, e.OK) // the number of machines that the event covers
+	expected := cmp.Or(e.Counted, e.OKCount) // the number of machines that the event covers
 	coversFailures := e.Counted > 0
-	isLateEvent := e.Again
+	isLateEvent := e.IsLateResult
 	found := 0
 	var succeeded []model.Target // added last, so that failures get the room first
 	c.Targets(e.Run, e.Ref.Target, func(t model.Target) bool {
-		hasOutput := t.Stored+t.LeftOut > 0 // bytes stored, and bytes omitted because of the job's output limit
-		isLateResult := t.Replaced
+		hasOutput := t.StoredBytes+t.LeftOutBytes > 0
+		isLateResult := t.AssumptionReplaced
 		switch {
 		case !hasOutput || isLateResult != isLateEvent:
 		case t.State == model.OK:
 			found++
 			succeeded = append(succeeded, t)
-		case coversFailures && t.State.Final() && !t.Presumed:
+		case coversFailures && t.State.Final() && !t.Assumed:
 			found++
 			collector.addTarget(&t)
 		}
@@ -214,7 +214,7 @@ func (c *outputCollector) addTarget(t *model.Target) {
 		c.output.omitted++
 		return
 	}
-	size := min(t.Stored, maxMachineReadBytes)
+	size := min(t.StoredBytes, maxMachineReadBytes)
 	c.budget.readBytes -= int(size)
 	printed, err := c.composer.readOutputEnds(t, size)
 	switch {
@@ -223,7 +223,7 @@ func (c *outputCollector) addTarget(t *model.Target) {
 	case err != nil:
 		c.output.unreadable++
 	default:
-		isComplete := size == t.Stored
+		isComplete := size == t.StoredBytes
 		c.addToGroup(machineLabel(t.Machine), outcomeLabel(t), printed, isComplete)
 	}
 }
@@ -267,11 +267,11 @@ func (c *outputCollector) addToGroup(machine, outcome, printed string, isComplet
 
 // readOutputEnds returns a target's output, or only its two ends if it has more than size bytes.
 func (c *Composer) readOutputEnds(t *model.Target, size uint64) (string, error) {
-	if size == t.Stored {
+	if size == t.StoredBytes {
 		return c.readOutputPart(t, 0, size)
 	}
 	head, headErr := c.readOutputPart(t, 0, size/2)
-	tail, tailErr := c.readOutputPart(t, int64(t.Stored-size/2), size/2) //nolint:gosec // a size of output
+	tail, tailErr := c.readOutputPart(t, int64(t.StoredBytes-size/2), size/2) //nolint:gosec // a size of output
 	return head + "\n" + cutMarker + "\n" + tail, cmp.Or(headErr, tailErr)
 }
 
@@ -279,7 +279,7 @@ func (c *Composer) readOutputEnds(t *model.Target, size uint64) (string, error) 
 // The error is sinks.ErrOutputGone if the output was deleted.
 func (c *Composer) readOutputPart(t *model.Target, offset int64, size uint64) (string, error) {
 	b := make([]byte, size)
-	n, err := c.Outputs.Output(t.Ref, offset, b)
+	n, err := c.Outputs.ReadOutput(t.Ref, offset, b)
 	if n < len(b) {
 		if errors.Is(err, io.EOF) { // the output was deleted after t was looked up
 			return "", sinks.ErrOutputGone
@@ -287,7 +287,7 @@ func (c *Composer) readOutputPart(t *model.Target, offset int64, size uint64) (s
 		return "", err
 	}
 
-	if t.LeftOut == 0 { // there are no gaps
+	if t.LeftOutBytes == 0 { // there are no gaps
 		return string(b), nil
 	}
 	gaps, err := c.Outputs.Gaps(t.Ref)

@@ -37,7 +37,7 @@ func newFakeRun(outputs ...string) (*fakeRun, *Composer) {
 	for i, output := range outputs {
 		r.targets = append(r.targets, model.Target{
 			Ref: model.TargetRef{Target: uint32(i)}, Machine: fmt.Sprint("m", i), State: model.OK,
-			Stored: uint64(len(output)),
+			StoredBytes: uint64(len(output)),
 		})
 	}
 	c := newTestComposer("")
@@ -52,7 +52,7 @@ func newFakeRun(outputs ...string) (*fakeRun, *Composer) {
 	return r, c
 }
 
-func (r *fakeRun) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
+func (r *fakeRun) ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error) {
 	if r.readErr != nil {
 		if err := r.readErr(); err != nil {
 			return 0, err
@@ -66,16 +66,16 @@ func (r *fakeRun) Gaps(model.TargetRef) ([]model.OutputGap, error) { return r.ga
 
 // outputEvent returns the output event of a run of the job that alertEvent uses.
 func outputEvent(seq uint64, machines int) sinks.Record {
-	return sinks.Record{Stored: fmt.Append(nil, seq), Event: model.Event{
+	return sinks.Record{Encoded: fmt.Append(nil, seq), Event: model.Event{
 		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventOutput, Job: "back up", Group: "db",
-		Run: fmt.Sprint("backup_", seq), Ref: model.TargetRef{Run: 6}, OK: machines, Channels: []string{"ops"},
+		Run: fmt.Sprint("backup_", seq), Ref: model.TargetRef{Run: 6}, OKCount: machines, Channels: []string{"ops"},
 	}}
 }
 
 func lateOutputEvent(seq uint64, target uint32) sinks.Record {
 	r := outputEvent(seq, 1)
 	r.Run = "backup_1"
-	r.Again = true
+	r.IsLateResult = true
 	r.Ref.Target = target
 	r.Machine = fmt.Sprint("m", target)
 	return r
@@ -135,7 +135,7 @@ func TestOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 func testOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 	r, c := newFakeRun("same\n", "same\n", "same\n", "partial\n", "slow\n")
 	r.targets[2].State, r.targets[2].Code = model.Failed, 4
-	r.targets[3].State, r.targets[3].Presumed = model.Lost, true
+	r.targets[3].State, r.targets[3].Assumed = model.Lost, true
 	r.targets[4].State = model.TimedOut
 	event := outputEvent(1, 2)
 	event.Counted = 4
@@ -281,8 +281,8 @@ func TestLateResultsAreSentOnlyByTheirOwnEvents(t *testing.T) {
 
 func testLateResultsAreSentOnlyByTheirOwnEvents(t *testing.T) {
 	r, c := newFakeRun("first\n", "late\n", "later\n", "last\n")
-	r.targets[1].Replaced = true
-	r.targets[2].Replaced = true
+	r.targets[1].AssumptionReplaced = true
+	r.targets[2].AssumptionReplaced = true
 	m := c.compose([]sinks.Record{outputEvent(1, 2), lateOutputEvent(2, 1)})
 	if m.Changes[0].Output != "m0:\n  first\n\nm3:\n  last" || m.Changes[1].Output != "m1:\n  late" ||
 		m.Changes[1].Title != "Output of back up on m1 (late result)" || m.Title != "Output of back up" {
@@ -298,7 +298,7 @@ func testManyLateResultsShareTheLimits(t *testing.T) {
 	r, c := newFakeRun(distinctOutputs(4000, 2000)...)
 	var events []sinks.Record
 	for i := range r.targets {
-		r.targets[i].Replaced = true
+		r.targets[i].AssumptionReplaced = true
 		events = append(events, lateOutputEvent(uint64(i), uint32(i)))
 	}
 	m := c.compose(events)
@@ -325,7 +325,7 @@ func testOutputMessageExplainsMissingOutput(t *testing.T) {
 		"restored unfinished":  {func(r *fakeRun) { r.targets[0].State = model.Lost }, deleted},
 		"deleted during reads": {func(r *fakeRun) { r.outputs[0] = "" }, deleted},
 		"output deleted": {func(r *fakeRun) {
-			r.targets[0].Stored, r.targets[0].LeftOut = 0, 7
+			r.targets[0].StoredBytes, r.targets[0].LeftOutBytes = 0, 7
 			r.gaps = []model.OutputGap{{Bytes: 7, Dropped: true}}
 		}, deleted},
 		"disk error": {
@@ -333,7 +333,7 @@ func testOutputMessageExplainsMissingOutput(t *testing.T) {
 			"The output of 1 machine could not be read.",
 		},
 		"output_limit": {func(r *fakeRun) {
-			r.targets[0].LeftOut = 9
+			r.targets[0].LeftOutBytes = 9
 			r.gaps = []model.OutputGap{{Offset: 2, Bytes: 9}}
 		}, "m0:\n  re\n  [9 bytes left out]\n  port"},
 	} {
@@ -419,7 +419,7 @@ func testRejectedOutputIsReplacedByItsLink(t *testing.T) {
 	_, c := newFakeRun("EICAR\n")
 	sender := &selectiveSender{check: func(m *Message) error {
 		if body, _ := plain.JSONLine(m); strings.Contains(string(body), "EICAR") {
-			return &RejectionError{Err: errors.New("virus"), Content: true}
+			return &RejectionError{Err: errors.New("virus"), IsAboutContent: true}
 		}
 		return nil
 	}}

@@ -18,18 +18,18 @@ import (
 func (c *Change) describeReport(e *model.Event) {
 	report := e.Report
 	c.report = report
-	if c.Over && e.Millis == e.Since {
+	if c.Resolved && e.Millis == e.SinceMillis {
 		c.endedAtOnce = time.UnixMilli(e.Millis)
 	}
 	isSuspension := func(m model.ProblemMachine) bool { return m.End == model.ProblemSuspended }
 	maySuspend := slices.ContainsFunc(report.Ended, isSuspension) || report.EndedCount > len(report.Ended)
-	c.Suspended = c.Over && report.Suspended.Count > 0 && maySuspend
-	c.Update = report.Update
+	c.EndedByMaintenance = c.Resolved && report.Suspended.MachineCount > 0 && maySuspend
+	c.IsUpdate = report.HasOnlyEnded
 	c.Unsteady = report.Unsteady
 	c.Reminder = report.Reminder
 	c.Known = report.Problem.Known
 	for _, machine := range report.Ended[:min(len(report.Ended), maxNamedMachines)] {
-		c.EndedOn = append(c.EndedOn, machine.Name)
+		c.RecoveredOn = append(c.RecoveredOn, machine.Name)
 	}
 
 	var others []string
@@ -38,19 +38,19 @@ func (c *Change) describeReport(e *model.Event) {
 	}
 
 	switch {
-	case c.Suspended:
+	case c.EndedByMaintenance:
 		c.Title = e.Job + ": the failure" + onMachines(&report.Suspended) + " is suspended until the maintenance ends"
-	case c.Over && report.Suspended.Count > 0:
+	case c.Resolved && report.Suspended.MachineCount > 0:
 		c.Title = e.Job + " is ok again, but its failure" + onMachines(&report.Suspended) + " stays suspended"
 	case report.Reminder:
-		since := units.FormatRoundedDuration(max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second))
+		since := units.FormatRoundedDuration(max(time.Duration(e.Millis-e.SinceMillis)*time.Millisecond, time.Second))
 		c.Title = fmt.Sprintf("Open for %s: %s", since, strings.Join(slices.Insert(others, 0, c.Title), ", and "))
 		others = nil
 	case report.Unsteady && report.Problem.Kind == "":
 		c.Title = e.Job + " is unsteady, and ok at the moment"
 	case report.Unsteady:
 		c.Title = e.Job + " is unsteady: it" + strings.TrimPrefix(c.Title, e.Job)
-	case report.Problem.Kind == "" && !c.Over:
+	case report.Problem.Kind == "" && !c.Resolved:
 		c.Title = e.Job + " has no problem at the moment"
 	}
 
@@ -59,9 +59,9 @@ func (c *Change) describeReport(e *model.Event) {
 		lines = append(lines, "Besides, the job "+strings.Join(others, ", and "))
 	}
 	if !c.isJobRemoval() {
-		lines = append(lines, describeEndedProblems(report, c.Over)...)
+		lines = append(lines, describeEndedProblems(report, c.Resolved)...)
 	}
-	if report.JobRemoved && !c.Over {
+	if report.JobRemoved && !c.Resolved {
 		lines = append(lines, "The job was removed or renamed, so no retry or recovery follows.")
 	}
 	if report.Unsteady {
@@ -127,10 +127,11 @@ func (c *Composer) reportedFailures(job string, problem *model.JobProblem) []mod
 
 // describeNewFailures returns a line that names the new failures, or "" if all or none of the failures are new.
 func describeNewFailures(problem *model.JobProblem) string {
-	if problem.New == 0 || problem.New == problem.Count || problem.Canceled > 0 {
+	if problem.UnreportedCount == 0 || problem.UnreportedCount == problem.MachineCount || problem.CanceledCount > 0 {
 		return ""
 	}
-	return "New on " + joinMachineNames(problem.Machines[:min(problem.New, len(problem.Machines))], problem.New)
+	return "New on " + joinMachineNames(problem.Machines[:min(problem.UnreportedCount, len(problem.Machines))],
+		problem.UnreportedCount)
 }
 
 // joinMachineNames returns a list such as "a, b and 3 more". count is the number of all machines.
@@ -144,10 +145,10 @@ func joinMachineNames(machines []model.ProblemMachine, count int) string {
 
 // onMachines returns a phrase such as " on db1, db2", or "" if the problem concerns the job as a whole.
 func onMachines(problem *model.JobProblem) string {
-	if problem.Count == 0 {
+	if problem.MachineCount == 0 {
 		return ""
 	}
-	return " on " + joinMachineNames(problem.Machines, problem.Count)
+	return " on " + joinMachineNames(problem.Machines, problem.MachineCount)
 }
 
 // describeOtherProblem returns words that follow the job's name, such as "fails on db1".
@@ -169,15 +170,15 @@ func (c *Composer) describeBlock(change *Change, e *model.Event) {
 	problem := &e.Report.Problem
 	targets := c.reportedFailures(e.Job, problem)
 	mayBeRunning := func(t model.Target) bool { return !t.State.Final() || t.State == model.Lost }
-	change.Command = plain.SpctlCommand("why", e.Job)
-	if problem.Count > 0 && problem.Count == len(targets) && !slices.ContainsFunc(targets, mayBeRunning) {
+	change.DetailsCommand = plain.SpctlCommand("why", e.Job)
+	if problem.MachineCount > 0 && problem.MachineCount == len(targets) && !slices.ContainsFunc(targets, mayBeRunning) {
 		change.Title = fmt.Sprintf("%s was blocked by %s%s", e.Job, e.Run, onMachines(problem))
 		change.Reason = "The command has ended there since."
 		return
 	}
 
 	state := "is still running"
-	if problem.Count > 0 && problem.Machines[0].State == model.Lost {
+	if problem.MachineCount > 0 && problem.Machines[0].State == model.Lost {
 		state = "is lost and may still be running"
 	}
 	verb, reason := "hangs", "It has no timeout, and has lasted over a day."

@@ -11,7 +11,7 @@ import (
 
 func TestReportIsPutIntoWords(t *testing.T) {
 	failedOn := func(names ...string) model.JobProblem {
-		problem := model.JobProblem{Kind: model.AlertFailed, Count: len(names)}
+		problem := model.JobProblem{Kind: model.AlertFailed, MachineCount: len(names)}
 		for _, name := range names {
 			machine := model.ProblemMachine{Name: name, State: model.Failed, Code: 3}
 			problem.Machines = append(problem.Machines, machine)
@@ -19,9 +19,9 @@ func TestReportIsPutIntoWords(t *testing.T) {
 		return problem
 	}
 	oneIsNew := failedOn("db2", "db1")
-	oneIsNew.New = 1
+	oneIsNew.UnreportedCount = 1
 	lost := model.JobProblem{
-		Kind: model.AlertMissed, Blocked: true, Count: 1, DueMillis: 1000,
+		Kind: model.AlertMissed, Blocked: true, MachineCount: 1, DueMillis: 1000,
 		Machines: []model.ProblemMachine{{Name: "db1", State: model.Lost}},
 	}
 	fixed := []model.ProblemMachine{{Name: "db2", End: model.ProblemFixed}}
@@ -37,7 +37,7 @@ func TestReportIsPutIntoWords(t *testing.T) {
 			wantTitle: "backup failed on 2 machines: db2, db1", wantLine: "New on db2",
 		},
 		"a partial recovery": {
-			report:    model.ProblemReport{Problem: failedOn("db1"), Update: true, Ended: fixed, EndedCount: 1},
+			report:    model.ProblemReport{Problem: failedOn("db1"), HasOnlyEnded: true, Ended: fixed, EndedCount: 1},
 			wantTitle: "backup still fails on db1", wantLine: "Ok again on db2",
 		},
 		"a recovery without a success": {
@@ -49,7 +49,7 @@ func TestReportIsPutIntoWords(t *testing.T) {
 			wantTitle: "backup is unsteady: it failed on db1", wantLine: "Only summaries follow",
 		},
 		"a summary without a problem": {
-			report:    model.ProblemReport{Update: true, Unsteady: true},
+			report:    model.ProblemReport{HasOnlyEnded: true, Unsteady: true},
 			wantTitle: "backup is unsteady, and ok at the moment", wantLine: "Only summaries follow",
 		},
 		"a reminder": {
@@ -65,7 +65,7 @@ func TestReportIsPutIntoWords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := model.Event{
 				Type: model.EventAlertRaised, Job: "backup", Run: "backup_1",
-				State: string(test.report.Problem.Kind), Since: 1, Millis: 1 + time.Hour.Milliseconds(),
+				State: string(test.report.Problem.Kind), SinceMillis: 1, Millis: 1 + time.Hour.Milliseconds(),
 				Report: &test.report,
 			}
 			if test.over {
@@ -74,7 +74,8 @@ func TestReportIsPutIntoWords(t *testing.T) {
 
 			m := newTestComposer("").compose([]sinks.Record{{Event: e}})
 
-			if m.Title != test.wantTitle || !strings.Contains(m.Text, test.wantLine) || m.Changes[0].Over != test.over {
+			if m.Title != test.wantTitle || !strings.Contains(m.Text, test.wantLine) ||
+				m.Changes[0].Resolved != test.over {
 				t.Errorf("message = %+v, want the title %q and the line %q", m, test.wantTitle, test.wantLine)
 			}
 		})

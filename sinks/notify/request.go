@@ -55,7 +55,7 @@ func doRequest(client *http.Client, req *http.Request) error {
 	req.Header.Set("User-Agent", "saltpeter")
 	resp, err := client.Do(req)
 	if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Op == "dial" { // any message would fail
-		return &RejectionError{Err: redactTransportError(req, err), Wait: minRetryDelay}
+		return &RejectionError{Err: redactTransportError(req, err), RetryAfter: minRetryDelay}
 	}
 	if err != nil {
 		return redactTransportError(req, err)
@@ -116,7 +116,7 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	case 2:
 		if reason := rejectionReasonInBody(body, excerpt); reason != "" {
 			// Content means that the receiver objects to this message, and may accept a different one.
-			return &RejectionError{Err: fmt.Errorf("%s responded: %s", host, reason), Content: true}
+			return &RejectionError{Err: fmt.Errorf("%s responded: %s", host, reason), IsAboutContent: true}
 		}
 		return nil
 	case 3:
@@ -129,12 +129,12 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	}
 
 	rejection := &RejectionError{
-		Err:  fmt.Errorf("%s returned HTTP %d: %s", host, resp.StatusCode, excerpt),
-		Wait: retryDelayInResponse(resp),
+		Err:        fmt.Errorf("%s returned HTTP %d: %s", host, resp.StatusCode, excerpt),
+		RetryAfter: retryDelayInResponse(resp),
 	}
 	switch resp.StatusCode {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
-		rejection.Content = true
+		rejection.IsAboutContent = true
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		rejection.unavailable = true
 	}

@@ -57,7 +57,7 @@ func (c *Composer) shortenMessage(m *Message, form messageForm) *Message {
 	default:
 		short.Text = formatChanges(changes, maxTextBytesByForm[form])
 	}
-	short.LeftOut = len(changes) - len(short.Changes)
+	short.OmittedChanges = len(changes) - len(short.Changes)
 	return &short
 }
 
@@ -65,14 +65,14 @@ func (c *Composer) shortenMessage(m *Message, form messageForm) *Message {
 func (c *Composer) newRejectionNotice(rejected *Message) *Message {
 	now := time.Now().UnixMilli()
 	return c.newMessage([]Change{{
-		ID:      rejected.ID + "-refused",
-		Time:    formatTimestamp(now),
-		Since:   formatTimestamp(now),
-		Kind:    kindRejected,
-		Title:   "Saltpeter could not deliver a message here",
-		Reason:  "The receiver rejected it. For details, run:",
-		Link:    c.homePage(),
-		Command: "spctl notify",
+		ID:             rejected.ID + "-refused",
+		Time:           formatTimestamp(now),
+		Since:          formatTimestamp(now),
+		Kind:           kindRejected,
+		Title:          "Saltpeter could not deliver a message here",
+		Reason:         "The receiver rejected it. For details, run:",
+		Link:           c.homePage(),
+		DetailsCommand: "spctl notify",
 	}})
 }
 

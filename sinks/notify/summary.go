@@ -28,9 +28,9 @@ func summaryTitle(changes []Change) string {
 		switch {
 		case c.isJobRemoval():
 			removed++
-		case c.Suspended:
+		case c.EndedByMaintenance:
 			suspended++
-		case c.Over: // the alert has ended
+		case c.Resolved: // the alert has ended
 			resolved++
 		case c.Kind == kindOutput:
 			jobsWithOutput[c.Job] = true
@@ -91,7 +91,7 @@ var countFormats = []struct {
 
 // isJobRemoval reports whether an alert ended because its job was removed. Such a change names no run, whereas a
 // recovery always names the run that succeeded.
-func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
+func (c *Change) isJobRemoval() bool { return c.Resolved && c.Job != "" && c.Run == "" }
 
 // latestChangePerJobOrAlert returns only the latest change for each job and for each cluster alert. Two kinds of
 // changes are always kept: kindOutput and kindStartDropped.
@@ -104,7 +104,7 @@ func latestChangePerJobOrAlert(changes []Change) []Change {
 		if c.Job != "" {
 			return subject{job: c.Job}
 		}
-		return subject{name: c.Name, kind: string(c.Kind)}
+		return subject{name: c.Subject, kind: string(c.Kind)}
 	}
 
 	last := make(map[subject]int, len(changes))

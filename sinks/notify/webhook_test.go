@@ -102,8 +102,8 @@ func TestWebhookErrorResponses(t *testing.T) {
 			t.Errorf("%s: err = %v, want the case's result, short and without the secret", path, err)
 		}
 		rejection, _ := errors.AsType[*RejectionError](err)
-		if rejection != nil && (rejection.Content != (path == "/large") ||
-			rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
+		if rejection != nil && (rejection.IsAboutContent != (path == "/large") ||
+			rejection.RetryAfter != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
 			t.Errorf("%s: rejection = %+v, want Content only for /large and a 2m Wait only for /busy", path, rejection)
 		}
 	}
@@ -139,8 +139,8 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
 		channel := &Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}
-		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }}
-		err := channel.Bring(ctx, []sinks.Record{alertEvent(1, model.AlertFailed, false)}, reporter)
+		reporter := sinks.StatusReporter{OnBlocked: func(text string) { problems = append(problems, text) }}
+		err := channel.Deliver(ctx, []sinks.Record{alertEvent(1, model.AlertFailed, false)}, reporter)
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 ||
 			problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("err = %v, %d problems: %.3q, want DeadlineExceeded and 8 to 20 timeouts",

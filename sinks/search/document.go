@@ -47,10 +47,10 @@ var documentTypes = map[model.EventType]string{
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
-	// Took returns what triggered the event's run, such as the schedule, and how long the run took. If the event is one
-	// machine's result, the duration is that of the command on that machine. A negative duration means that it is
-	// unknown.
-	Took(e *model.Event) (cause string, elapsed time.Duration)
+	// CauseAndDuration returns what triggered the event's run, such as the schedule, and how long the run took. If the
+	// event is one machine's result, the duration is that of the command on that machine. A negative duration means
+	// that it is unknown.
+	CauseAndDuration(e *model.Event) (cause string, elapsed time.Duration)
 }
 
 // newEventDocument builds the search document for an event. It can fail with sinks.ErrOutputPending or the context's
@@ -66,7 +66,7 @@ func (w *Writer) newEventDocument(ctx context.Context, e *model.Event) (*eventDo
 		State:   e.State,
 	}
 
-	cause, elapsed := w.History.Took(e)
+	cause, elapsed := w.History.CauseAndDuration(e)
 	doc.Cause = cause
 	if elapsed >= 0 {
 		doc.Duration = new(elapsed.Seconds())
@@ -76,7 +76,7 @@ func (w *Writer) newEventDocument(ctx context.Context, e *model.Event) (*eventDo
 	case model.EventLauncherError:
 		doc.Output = e.Text
 	case model.EventRunFinished:
-		succeeded, total := e.OK, e.Counted
+		succeeded, total := e.OKCount, e.Counted
 		doc.Output = fmt.Sprintf("Completed: %d/%d targets successful", succeeded, total)
 		if e.State != model.RunOK.String() {
 			doc.Code = 1

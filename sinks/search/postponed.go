@@ -90,8 +90,8 @@ func (w *Writer) postponeOrDrop(item *bulkItem, outcome bulkItemOutcome, reason 
 	}
 }
 
-// Keep retries the postponed documents, at most once per postponedRetryInterval. It implements sinks.Destination.
-func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
+// DoDueWork retries the postponed documents, at most once per postponedRetryInterval. It implements sinks.Destination.
+func (w *Writer) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	isRetryDue := time.Since(w.lastRetry) >= postponedRetryInterval
 	for _, index := range slices.Sorted(maps.Keys(w.backlogs)) {
 		b := w.backlogs[index]
@@ -107,9 +107,9 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 		}
 
 		oldest := slices.MinFunc(b.ranges, compareRanges).first
-		status.Oldest = min(cmp.Or(status.Oldest, oldest), oldest)
-		status.Problem = fmt.Sprintf("%s: %s", index, b.reason)
-		status.Again = max(postponedRetryInterval-time.Since(w.lastRetry), time.Second)
+		status.OldestPendingSeq = min(cmp.Or(status.OldestPendingSeq, oldest), oldest)
+		status.Warning = fmt.Sprintf("%s: %s", index, b.reason)
+		status.NextDelay = max(postponedRetryInterval-time.Since(w.lastRetry), time.Second)
 	}
 	return status
 }
@@ -133,7 +133,7 @@ func (w *Writer) retryBacklog(ctx context.Context, index string, reporter sinks.
 		}
 		remaining = rest
 		storedBefore := w.storedCount
-		if err := w.Bring(ctx, events, reporter); err != nil {
+		if err := w.Deliver(ctx, events, reporter); err != nil {
 			return err
 		}
 
@@ -171,7 +171,7 @@ func (w *Writer) readRetryBatch(
 			rest[0].first = r.Seq
 			return false
 		}
-		r.Stored = bytes.Clone(r.Stored)
+		r.Encoded = bytes.Clone(r.Encoded)
 		events = append(events, r)
 		w.retrying[r.Seq] = ranges[0]
 		return true
@@ -180,7 +180,7 @@ func (w *Writer) readRetryBatch(
 	// The change feed deletes its oldest events when it reaches the size limit feed_total.
 	if err == nil && !isStartFound {
 		w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small", "index", index)
-		reporter.Refused(start, index+": feed_total was reached, so its pending documents were dropped")
+		reporter.OnRejected(start, index+": feed_total was reached, so its pending documents were dropped")
 	}
 	return events, rest, err
 }

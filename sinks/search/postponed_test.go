@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// writerRig gives events to a Writer, and calls Keep as a sinks.Reader does.
+// writerRig gives events to a Writer, and calls DoDueWork as a sinks.Reader does.
 type writerRig struct {
 	t        *testing.T
 	writer   *Writer
@@ -40,17 +40,17 @@ func (r *writerRig) deliver(machines ...string) {
 		e.Seq = uint64(len(r.feed) + 1)
 		e.Millis = time.Now().UnixMilli()
 		e.Machine = machine
-		r.feed = append(r.feed, sinks.Record{Event: e, Stored: fmt.Append(nil, e.Seq)})
+		r.feed = append(r.feed, sinks.Record{Event: e, Encoded: fmt.Append(nil, e.Seq)})
 	}
 	r.writer.Feed = r.feed
 	reporter := sinks.StatusReporter{
-		Problem: func(string) {}, Refused: func(_ uint64, text string) { r.rejected = append(r.rejected, text) },
+		OnBlocked: func(string) {}, OnRejected: func(_ uint64, text string) { r.rejected = append(r.rejected, text) },
 	}
-	if err := r.writer.Bring(r.t.Context(), r.feed[first:], reporter); err != nil {
+	if err := r.writer.Deliver(r.t.Context(), r.feed[first:], reporter); err != nil {
 		r.t.Fatal(err)
 	}
 	time.Sleep(30 * time.Second)
-	r.status = r.writer.Keep(r.t.Context(), reporter)
+	r.status = r.writer.DoDueWork(r.t.Context(), reporter)
 }
 
 func TestFailingDocumentIsDroppedAndOthersAreSentOnce(t *testing.T) {
@@ -73,7 +73,8 @@ func TestFailingDocumentIsDroppedAndOthersAreSentOnce(t *testing.T) {
 					r.deliver("db3")
 				}
 
-				if storedAtOnce != 2 || waiting.Oldest != 1 || !strings.Contains(waiting.Problem, "find_match") {
+				if storedAtOnce != 2 || waiting.OldestPendingSeq != 1 ||
+					!strings.Contains(waiting.Warning, "find_match") {
 					t.Errorf("%d documents at once, status %+v, want 2 and the problem", storedAtOnce, waiting)
 				}
 				if len(f.docs) != 12 || f.duplicates != 0 || attempts > 10 {

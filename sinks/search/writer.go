@@ -51,8 +51,8 @@ type Writer struct {
 // Wants implements sinks.Destination. It reports whether an event produces a document.
 func (w *Writer) Wants(e *model.Event) bool { return documentTypes[e.Type] != "" && e.Job != "" }
 
-// Bring implements sinks.Destination. It sends the events' documents in bulk requests.
-func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+// Deliver implements sinks.Destination. It sends the events' documents in bulk requests.
+func (w *Writer) Deliver(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if w.renderer == nil { // this is the first call
 		w.renderer = sinks.NewRenderer(w.Outputs)
 		w.createdIndices = map[string]bool{}
@@ -84,7 +84,7 @@ func (w *Writer) buildBatch(
 	for len(events) > 0 && len(batch) < maxBulkItems && size < maxBulkBytes {
 		item, err := w.newBulkItem(ctx, w.Server.Index, &events[0])
 		if errors.Is(err, sinks.ErrOutputPending) {
-			reporter.Problem("output is not on this node yet")
+			reporter.OnBlocked("output is not on this node yet")
 			if err := w.backOff(ctx); err != nil {
 				return nil, err
 			}
@@ -124,7 +124,7 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 			continue
 		}
 
-		reporter.Problem(err.Error())
+		reporter.OnBlocked(err.Error())
 		opErr, ok := errors.AsType[*net.OpError](err)
 		isDown := ok && opErr.Op == "dial"
 		if w.retrying != nil && !isDown {
@@ -223,7 +223,7 @@ func (w *Writer) handleBulkResults(
 func (w *Writer) reportRejected(item *bulkItem, reason string, reporter sinks.StatusReporter) {
 	w.Log.Warn("the search server rejected a document permanently",
 		"index", item.index, "job", item.doc.Job, "run", item.doc.Run, "type", item.doc.Type, "why", reason)
-	reporter.Refused(item.event.Seq, fmt.Sprintf("%s of %s: %s", item.doc.Type, item.doc.Run, reason))
+	reporter.OnRejected(item.event.Seq, fmt.Sprintf("%s of %s: %s", item.doc.Type, item.doc.Run, reason))
 }
 
 // backOff sleeps before the next attempt, with exponential backoff. It returns an error only if ctx is done.

@@ -90,7 +90,7 @@ func (f *fakeServer) create(body string) string {
 
 type fakeOutputs map[uint64]string
 
-func (o fakeOutputs) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
+func (o fakeOutputs) ReadOutput(ref model.TargetRef, off int64, p []byte) (int, error) {
 	return strings.NewReader(o[ref.Run]).ReadAt(p, off)
 }
 
@@ -98,7 +98,7 @@ func (o fakeOutputs) Gaps(model.TargetRef) ([]model.OutputGap, error) { return n
 
 type noHistory struct{}
 
-func (noHistory) Took(*model.Event) (string, time.Duration) { return "tick", -1 }
+func (noHistory) CauseAndDuration(*model.Event) (string, time.Duration) { return "tick", -1 }
 
 // fakeFeed is a change feed with fixed events.
 type fakeFeed []sinks.Record
@@ -112,7 +112,7 @@ func (f fakeFeed) Records(from uint64, yield func(sinks.Record) bool) error {
 	return nil
 }
 
-func (fakeFeed) Moved() <-chan struct{} { return nil }
+func (fakeFeed) Changed() <-chan struct{} { return nil }
 
 // mustDeliver delivers events to f through a new Writer, and waits until no documents are pending. It returns the
 // problems and rejections that the Writer reported.
@@ -132,35 +132,35 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...model.Eve
 		if !w.Wants(&e) {
 			t.Fatalf("Wants(%v) = false, want true", e)
 		}
-		feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+		feed = append(feed, sinks.Record{Event: e, Encoded: fmt.Append(nil, i)})
 	}
 	w.Feed = feed
 	ctx, cancel := context.WithTimeout(t.Context(), 30*24*time.Hour)
 	defer cancel()
 	reporter := sinks.StatusReporter{
-		Problem: func(text string) { problems = append(problems, text) },
-		Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+		OnBlocked:  func(text string) { problems = append(problems, text) },
+		OnRejected: func(_ uint64, text string) { rejected = append(rejected, text) },
 	}
-	if err := w.Bring(ctx, feed, reporter); err != nil {
+	if err := w.Deliver(ctx, feed, reporter); err != nil {
 		t.Fatal(err)
 	}
-	for work := w.Keep(ctx, reporter); work != (sinks.WorkStatus{}); work = w.Keep(ctx, reporter) {
-		problems = append(problems, work.Problem)
-		time.Sleep(work.Again)
+	for work := w.DoDueWork(ctx, reporter); work != (sinks.WorkStatus{}); work = w.DoDueWork(ctx, reporter) {
+		problems = append(problems, work.Warning)
+		time.Sleep(work.NextDelay)
 	}
 	return problems, rejected
 }
 
 func resultEvent(run uint64, stored int) model.Event {
 	return model.Event{
-		Type:    model.EventMachineResult,
-		Job:     "backup",
-		Group:   "db",
-		Run:     "backup_1",
-		Machine: "db1",
-		State:   "ok",
-		Ref:     model.TargetRef{Run: run},
-		Stored:  uint64(stored),
+		Type:        model.EventMachineResult,
+		Job:         "backup",
+		Group:       "db",
+		Run:         "backup_1",
+		Machine:     "db1",
+		State:       "ok",
+		Ref:         model.TargetRef{Run: run},
+		StoredBytes: uint64(stored),
 	}
 }
 
@@ -174,7 +174,7 @@ func TestDocumentsMatchPythonFormat(t *testing.T) {
 			Group:   "db",
 			Run:     "backup_1",
 			State:   "failed",
-			OK:      2,
+			OKCount: 2,
 			Counted: 3,
 		})
 	want := map[string]bool{
@@ -239,7 +239,7 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 					e.Job = "old"
 					e.Millis = start.Add(-time.Hour).UnixMilli()
 				}
-				feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+				feed = append(feed, sinks.Record{Event: e, Encoded: fmt.Append(nil, i)})
 			}
 			server := Server{
 				Addresses: []string{"http://es"},
@@ -257,18 +257,18 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 			}
 			rejected := 0
 			reporter := sinks.StatusReporter{
-				Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { rejected++ },
+				OnBlocked: func(text string) { t.Error(text) }, OnRejected: func(uint64, string) { rejected++ },
 			}
-			if err := w.Bring(t.Context(), feed, reporter); err != nil {
+			if err := w.Deliver(t.Context(), feed, reporter); err != nil {
 				t.Fatal(err)
 			}
-			work := w.Keep(t.Context(), reporter)
-			reportsBlock := strings.HasPrefix(work.Problem, "saltpeter-1999.12.31: cluster_block_exception")
-			if len(f.docs) != 500 || work.Oldest != 1 || !reportsBlock || time.Since(start) != 0 {
+			work := w.DoDueWork(t.Context(), reporter)
+			reportsBlock := strings.HasPrefix(work.Warning, "saltpeter-1999.12.31: cluster_block_exception")
+			if len(f.docs) != 500 || work.OldestPendingSeq != 1 || !reportsBlock || time.Since(start) != 0 {
 				t.Errorf("%d documents after %s, status %+v, want 500 at once and the block reported",
 					len(f.docs), time.Since(start), work)
 			}
-			for ; work != (sinks.WorkStatus{}); work = w.Keep(t.Context(), reporter) {
+			for ; work != (sinks.WorkStatus{}); work = w.DoDueWork(t.Context(), reporter) {
 				time.Sleep(time.Hour)
 			}
 			if len(f.docs)+rejected != 1000 || (rejected > 0) != (days > 7) {
@@ -291,7 +291,7 @@ func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 		for i := range 3 {
 			e := resultEvent(uint64(i), 0)
 			e.Seq, e.Millis = uint64(i+1), time.Now().UnixMilli()
-			feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+			feed = append(feed, sinks.Record{Event: e, Encoded: fmt.Append(nil, i)})
 		}
 		server := Server{
 			Addresses: []string{"http://es"},
@@ -309,15 +309,15 @@ func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 		}
 		rejected := ""
 		reporter := sinks.StatusReporter{
-			Problem: func(text string) { t.Error(text) },
-			Refused: func(event uint64, text string) { rejected += fmt.Sprint(event, text) },
+			OnBlocked:  func(text string) { t.Error(text) },
+			OnRejected: func(event uint64, text string) { rejected += fmt.Sprint(event, text) },
 		}
-		if err := w.Bring(t.Context(), feed, reporter); err != nil {
+		if err := w.Deliver(t.Context(), feed, reporter); err != nil {
 			t.Fatal(err)
 		}
 		status, w.Feed = 201, feed[2:]
 		time.Sleep(postponedRetryInterval)
-		if work := w.Keep(t.Context(), reporter); work != (sinks.WorkStatus{}) || len(f.docs) != 1 ||
+		if work := w.DoDueWork(t.Context(), reporter); work != (sinks.WorkStatus{}) || len(f.docs) != 1 ||
 			!strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
 			t.Errorf("status %+v, %d documents, rejection %q, want idle, 1, and a feed_total hint",
 				work, len(f.docs), rejected)

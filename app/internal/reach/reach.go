@@ -56,7 +56,7 @@ func (r *Recorder) Record(ctx context.Context, machine string, dialed []wire.Dia
 				unreached = slices.Delete(unreached, i, i+1)
 			}
 		}
-		if len(unreached) <= len(r.URLs())/2 || len(records) >= fsm.MaxBlockedMachines {
+		if len(unreached) <= len(r.URLs())/2 || len(records) >= fsm.MaxMachinesWithUnreachedGateways {
 			return
 		}
 	}

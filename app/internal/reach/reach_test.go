@@ -79,7 +79,7 @@ func TestRecordLimitsWritesOfBlockedFleet(t *testing.T) {
 		r.Record(t.Context(), strconv.Itoa(i), dialResults("a", "bc"))
 	}
 
-	if got := r.State.AppliedIndex() - index; got != fsm.MaxBlockedMachines {
-		t.Errorf("wrote %d entries, want %d", got, fsm.MaxBlockedMachines)
+	if got := r.State.AppliedIndex() - index; got != fsm.MaxMachinesWithUnreachedGateways {
+		t.Errorf("wrote %d entries, want %d", got, fsm.MaxMachinesWithUnreachedGateways)
 	}
 }

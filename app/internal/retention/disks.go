@@ -64,26 +64,26 @@ func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskL
 
 	// It does not fit on some node. One full disk must not delete the whole cluster's output, so freeze the limit at
 	// the size that was stored when the shortage began. The output then neither grows nor shrinks.
-	isNewShortage := previous.Allows == 0 // Allows is what fits on Node, and is set only during a shortage
+	isNewShortage := previous.NodeCapacityBytes == 0 // Allows is what fits on Node, and is set only during a shortage
 	if isNewShortage {
 		limitBytes = retainedBytes
 	}
-	next := fsm.DiskLimit{Bytes: limitBytes, Node: lowest.node, Allows: lowest.bytes}
+	next := fsm.DiskLimit{Bytes: limitBytes, Node: lowest.node, NodeCapacityBytes: lowest.bytes}
 	medianBytes := nodeLimits[len(nodeLimits)/2].bytes
 	if medianBytes >= retainedBytes {
 		return next
 	}
 
 	// It does not fit on most nodes. Lower the limit if that lasts for the whole history_delay. Lower it only to the
-	// highest median seen during the delay, so that a brief dip deletes nothing extra. LowerTo holds that pending
-	// limit, and SinceMillis is when the delay began.
-	next.LowerTo = max(previous.LowerTo, medianBytes)
-	next.SinceMillis = cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
-	isDelayOver := d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay()
+	// highest median seen during the delay, so that a brief dip deletes nothing extra. PendingBytes holds that pending
+	// limit, and PendingSinceMillis is when the delay began.
+	next.PendingBytes = max(previous.PendingBytes, medianBytes)
+	next.PendingSinceMillis = cmp.Or(previous.PendingSinceMillis, d.Now.UnixMilli())
+	isDelayOver := d.Now.Sub(time.UnixMilli(next.PendingSinceMillis)) >= d.Settings.DeletionDelay()
 	if isDelayOver && !d.ClockSuspect {
-		next.Bytes = min(next.LowerTo, limitBytes)
-		next.LowerTo = 0
-		next.SinceMillis = 0
+		next.Bytes = min(next.PendingBytes, limitBytes)
+		next.PendingBytes = 0
+		next.PendingSinceMillis = 0
 	}
 	return next
 }
@@ -92,7 +92,7 @@ func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskL
 func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 	var limits []nodeOutputLimit
 	for name, host := range d.Hosts {
-		if diskSize := host.DiskAll; diskSize > 0 {
+		if diskSize := host.DiskTotal; diskSize > 0 {
 			limit := d.outputLimitForHosts(map[string]health.HostReport{name: host})
 			limit.node = name
 			limits = append(limits, limit)

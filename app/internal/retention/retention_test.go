@@ -68,7 +68,7 @@ func TestLimit(t *testing.T) {
 			}
 			for i, capacity := range step.capacities {
 				d.Hosts[fmt.Sprint("n", i)] = health.HostReport{
-					OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34,
+					OutputCapacity: capacity * mib, DiskTotal: min(capacity, 1) << 34,
 				}
 			}
 			limit = d.NextOutputLimit(limit)
@@ -83,7 +83,7 @@ func TestWarnings(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("j"))
 	for i := range 3 {
-		started := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
+		started := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", IdempotencyKey: fmt.Sprint(i)}})
 		store.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var announcer HistoryDeletionWarner
@@ -103,8 +103,9 @@ func TestWarnings(t *testing.T) {
 		want string
 	}{
 		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3"}, "the disk of sp-3 limits the output to 50"},
-		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", Allows: 16 * mib}, "the disk of sp-3 allows only 16"},
-		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", LowerTo: mib, SinceMillis: 1}, "deleted at 1970-01-01 01:00 UTC"},
+		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", NodeCapacityBytes: 16 * mib}, "the disk of sp-3 allows only 16"},
+		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", PendingBytes: mib, PendingSinceMillis: 1},
+			"deleted at 1970-01-01 01:00 UTC"},
 		{fsm.DiskLimit{Bytes: 50 * mib}, ""},
 	} {
 		store.MustApply(&fsm.Retain{Disk: c.disk})

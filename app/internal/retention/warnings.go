@@ -50,21 +50,21 @@ func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []model.Alert {
 	currentLimit := disk.Bytes
 
 	// The disks of most nodes are too full, so the leader will lower the limit after a delay.
-	if plannedLimit := disk.LowerTo; plannedLimit != 0 {
-		at := time.UnixMilli(disk.SinceMillis).Add(view.Settings().DeletionDelay())
+	if plannedLimit := disk.PendingBytes; plannedLimit != 0 {
+		at := time.UnixMilli(disk.PendingSinceMillis).Add(view.Settings().DeletionDelay())
 		retainedBytes := min(view.OutputBytes(), currentLimit)
-		deletion := api.Deletion{Output: max(retainedBytes-plannedLimit, 1)} // never announce an empty deletion
+		deletion := api.Deletion{OutputBytes: max(retainedBytes-plannedLimit, 1)} // never announce an empty deletion
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
 			deletion, formatTime(at), disk.Node)
 	}
 
 	// The disk of one node is too small. Allows is how many bytes fit on it, and is set only if more are stored.
-	isOverfull := disk.Allows != 0
+	isOverfull := disk.NodeCapacityBytes != 0
 	switch {
 	case isOverfull:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
 			"new output replaces the oldest on all nodes",
-			disk.Node, units.FormatRoundedSize(disk.Allows), units.FormatRoundedSize(view.OutputBytes()))
+			disk.Node, units.FormatRoundedSize(disk.NodeCapacityBytes), units.FormatRoundedSize(view.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
 			"free space there, or lower output_total", disk.Node, units.FormatRoundedSize(currentLimit))

@@ -72,9 +72,9 @@ func (c *Checker) Run(ctx context.Context, requestCheckpoint func(context.Contex
 	}
 }
 
-// IsOdd reports whether own differs from most of the hashes of the same entry. all includes own. If two nodes disagree
-// and there is no third, both are odd.
-func IsOdd(own Hash, all []Hash) bool {
+// DiffersFromMajority reports whether own differs from most of the hashes of the same entry. all includes own. If two
+// nodes disagree and there is no third, both are odd.
+func DiffersFromMajority(own Hash, all []Hash) bool {
 	lead := 0
 	for _, other := range all {
 		if other == own {

@@ -17,7 +17,7 @@ import (
 func (l *Launcher) Check(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
 	const maxReportBytes = 1 << 20
 	args := []string{
-		"check", "--json", "--machine", machine, "--cluster", l.options.Cluster,
+		"check", "--json", "--machine", machine, "--cluster", l.options.ClusterID,
 		"--urls", strings.Join(urls, ","), "--pin", pin, "--state", l.stateDir(machine),
 	}
 	report, err := bounded.Output(l.wrapperCommand(ctx, path, args), maxReportBytes)
@@ -34,5 +34,5 @@ func (l *Launcher) Check(ctx context.Context, path, machine string, urls []strin
 	if unusableErr := l.asUnusableWrapperError(path, err); unusableErr != nil {
 		return nil, unusableErr
 	}
-	return nil, fmt.Errorf("run %s on the host of %s: %w", path, l.options.Node, err)
+	return nil, fmt.Errorf("run %s on the host of %s: %w", path, l.options.NodeName, err)
 }

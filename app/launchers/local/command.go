@@ -19,7 +19,7 @@ import (
 // simulated machine.
 func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, findWrapper(path), args...)
-	cmd.Env = wrapperEnv(os.Environ(), l.options.Withhold)
+	cmd.Env = wrapperEnv(os.Environ(), l.options.SecretEnvVars)
 	cmd.Dir = "/"
 	return cmd
 }
@@ -68,12 +68,12 @@ func (l *Launcher) asUnusableWrapperError(path string, err error) *unusableWrapp
 		return &unusableWrapperError{reason: fmt.Sprintf(
 			"sp_wrapper is not at %s on the host of %s: "+
 				"install it there, or set default_wrapper_path in saltpeter_config",
-			path, l.options.Node)}
+			path, l.options.NodeName)}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ELOOP):
 		return &unusableWrapperError{reason: fmt.Sprintf(
 			"%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, "+
 				"with mode 0755, on a file system that is not mounted noexec",
-			path, l.options.Node, unwrapPathError(err))}
+			path, l.options.NodeName, unwrapPathError(err))}
 	}
 	return nil
 }

@@ -26,19 +26,20 @@ import (
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
 type Options struct {
-	Base     string                    // parent of the per-cluster state directories; see DefaultStateBaseDir
-	Cluster  string                    // the cluster's UUID
-	Machines func() []string           // returns the simulated machines, in order
-	URLs     func(*model.Job) []string // returns the URLs that the job's wrappers connect to
+	StateBaseDir string                    // parent of the per-cluster state directories; see DefaultStateBaseDir
+	ClusterID    string                    // the cluster's UUID
+	Machines     func() []string           // returns the simulated machines, in order
+	GatewayURLs  func(*model.Job) []string // returns the GatewayURLs that the job's wrappers connect to
 	// Secrets returns the credentials for a launch. The token lets a wrapper ask to start. The pin identifies the
 	// certificate authority that the wrapper should trust.
 	Secrets func(model.LaunchID) (token, pin string, err error)
-	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. Key may be nil
-	// or return false. The Launcher then generates a key, which only nodes on this host can verify.
-	Key  func(launch model.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
-	Node string // this node's name, for error messages
-	// Withhold lists the node's environment variables that hold secrets. Wrappers do not inherit them.
-	Withhold []string
+	// MachineKey returns the key with which a machine proves its identity in a launch, and a name for that key.
+	// MachineKey may be nil or return false. The Launcher then generates a key, which only nodes on this host can
+	// verify.
+	MachineKey func(launch model.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
+	NodeName   string // this node's name, for error messages
+	// SecretEnvVars lists the node's environment variables that hold secrets. Wrappers do not inherit them.
+	SecretEnvVars []string
 }
 
 // Launcher starts wrappers on this host. Its set of simulated machines does not change during its lifetime.
@@ -64,8 +65,8 @@ func New(options Options) *Launcher {
 	}
 }
 
-// DefaultStateBaseDir returns the default value of Options.Base: the directory in which all wrappers on this host keep
-// their state.
+// DefaultStateBaseDir returns the default value of Options.StateBaseDir: the directory in which all wrappers on this
+// host keep their state.
 func DefaultStateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // Resolve returns the machines that match the job's target expression. A non-empty subset limits the result to those
@@ -90,8 +91,8 @@ func (l *Launcher) Resolve(
 	return resolved, nil
 }
 
-// Ping calls answered for those of the given machines that this host simulates.
-func (l *Launcher) Ping(_ context.Context, machines []string, answered func(machine string)) error {
+// PingMachines calls answered for those of the given machines that this host simulates.
+func (l *Launcher) PingMachines(_ context.Context, machines []string, answered func(machine string)) error {
 	for _, machine := range l.filterSimulatedMachines(machines) {
 		answered(machine)
 	}
@@ -104,9 +105,9 @@ func (l *Launcher) filterSimulatedMachines(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
 }
 
-// Certain reports whether a successful Publish guarantees that all wrappers have started. For this launcher, it always
-// does.
-func (l *Launcher) Certain() bool { return true }
+// IsPublishReliable reports whether a successful Publish guarantees that all wrappers have started. For this launcher,
+// it always does.
+func (l *Launcher) IsPublishReliable() bool { return true }
 
 // Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. window is how
 // long each wrapper may keep asking for permission to start the command.
@@ -121,23 +122,23 @@ func (l *Launcher) Publish(
 	})
 }
 
-// Place returns a key that identifies the job's pool of pre-started wrapper processes. Jobs with the same key share one
-// pool. An empty key means that the job can't use one. Place implements scheduler.Prestarter.
-func (l *Launcher) Place(job *model.Job) string {
+// StandbyKey returns a key that identifies the job's pool of pre-started wrapper processes. Jobs with the same key
+// share one pool. An empty key means that the job can't use one. StandbyKey implements scheduler.StandbyLauncher.
+func (l *Launcher) StandbyKey(job *model.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
 		return ""
 	}
 	// Simulated machines belong to one host, so the key includes the host name. It also includes a hash of the machine
 	// names, which keeps launches from going to the wrapper of a removed machine.
-	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
+	return host + " " + l.options.StateBaseDir + " " + job.WrapperPath + " " + l.machinesDigest()
 }
 
-// Summon starts wrappers ahead of time on the given machines. It only handles machines that are simulated on this host.
-// The wrappers connect at different times within the given duration, and then wait for jobs.
+// StartStandby starts wrappers ahead of time on the given machines. It only handles machines that are simulated on this
+// host. The wrappers connect at different times within the given duration, and then wait for jobs.
 //
-// Summon implements scheduler.Prestarter.
-func (l *Launcher) Summon(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error {
+// StartStandby implements scheduler.StandbyLauncher.
+func (l *Launcher) StartStandby(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, machine, wrapperSpec{job: job, connectSpread: spread})
 	})

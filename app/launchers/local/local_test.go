@@ -62,7 +62,7 @@ func TestResolveMatchesTargets(t *testing.T) {
 
 func TestPlaceChangesWithSetOfMachines(t *testing.T) {
 	place := func(machines ...string) string {
-		return New(Options{Machines: func() []string { return machines }}).Place(&model.Job{})
+		return New(Options{Machines: func() []string { return machines }}).StandbyKey(&model.Job{})
 	}
 	if place("a", "b") == place("a") {
 		t.Error("the standby wrapper of a removed machine would still get launches")
@@ -91,11 +91,11 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := New(Options{
-		Base:     base,
-		Cluster:  "c",
-		Machines: func() []string { return []string{"a", "b/c", "bad"} },
-		URLs:     func(*model.Job) []string { return []string{"wss://h:1"} },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		StateBaseDir: base,
+		ClusterID:    "c",
+		Machines:     func() []string { return []string{"a", "b/c", "bad"} },
+		GatewayURLs:  func(*model.Job) []string { return []string{"wss://h:1"} },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	job := &model.Job{WrapperPath: script}
 	launch := &model.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b/c", "of a list"}}
@@ -128,11 +128,11 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := New(Options{
-		Base:     base,
-		Cluster:  "c",
-		Machines: func() []string { return []string{"a"} },
-		URLs:     func(*model.Job) []string { return nil },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		StateBaseDir: base,
+		ClusterID:    "c",
+		Machines:     func() []string { return []string{"a"} },
+		GatewayURLs:  func(*model.Job) []string { return nil },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	const launches = 6 * maxConcurrentStarts
 	var group errgroup.Group
@@ -162,12 +162,12 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 
 // If a machine's private or public key is lost or replaced, the next start restores a matching pair.
 func TestPrepareMachineRepairsKeyPair(t *testing.T) {
-	l := New(Options{Base: t.TempDir(), Cluster: "c"})
+	l := New(Options{StateBaseDir: t.TempDir(), ClusterID: "c"})
 	other, err := l.prepareMachine(1, "other")
 	if err != nil {
 		t.Fatal(err)
 	}
-	public := filepath.Join(KeysDir(l.options.Base, "c"), "m.pub.pem")
+	public := filepath.Join(KeysDir(l.options.StateBaseDir, "c"), "m.pub.pem")
 	for name, damage := range map[string]func(m machinePaths) error{
 		"nothing":        func(machinePaths) error { return nil },
 		"no state":       func(m machinePaths) error { return os.RemoveAll(m.stateDir) },
@@ -212,12 +212,12 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		return path
 	}
 	l := New(Options{
-		Base:     filepath.Join(dir, "state"),
-		Cluster:  "c",
-		Node:     "n1",
-		Machines: func() []string { return []string{"a", "b"} },
-		URLs:     func(*model.Job) []string { return nil },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		StateBaseDir: filepath.Join(dir, "state"),
+		ClusterID:    "c",
+		NodeName:     "n1",
+		Machines:     func() []string { return []string{"a", "b"} },
+		GatewayURLs:  func(*model.Job) []string { return nil },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	launch := &model.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b", "of another"}}
 	missing := filepath.Join(dir, "nowhere/sp_wrapper")
@@ -230,7 +230,8 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 	} {
 		err := l.Publish(t.Context(), launch, &model.Job{WrapperPath: path}, time.Minute)
 		unstarted, ok := errors.AsType[*model.UnstartedError](err)
-		if !ok || unstarted.Rest != nil || len(unstarted.Why) != 2 || !strings.Contains(unstarted.Why["a"], want) {
+		if !ok || unstarted.TemporaryErr != nil || len(unstarted.Reasons) != 2 ||
+			!strings.Contains(unstarted.Reasons["a"], want) {
 			t.Errorf("%s: Publish = %v (%+v), want an UnstartedError with the reason for both machines",
 				path, err, unstarted)
 		}
@@ -254,8 +255,8 @@ func testPublishWaitsForReinstalledBinary(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "sp_wrapper")
 	l := New(Options{
-		Base:    dir,
-		Cluster: "c",
+		StateBaseDir: dir,
+		ClusterID:    "c",
 		Machines: func() []string {
 			time.AfterFunc(reinstallDelay/3, func() {
 				if err := os.WriteFile(path+".new", []byte("#!/bin/sh\n"), 0o755); err != nil {
@@ -267,8 +268,8 @@ func testPublishWaitsForReinstalledBinary(t *testing.T) {
 			})
 			return []string{"a"}
 		},
-		URLs:    func(*model.Job) []string { return nil },
-		Secrets: func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		GatewayURLs: func(*model.Job) []string { return nil },
+		Secrets:     func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	launch := &model.Launch{ID: 1, Machines: []string{"a"}}
 	if err := l.Publish(t.Context(), launch, &model.Job{WrapperPath: path}, time.Minute); err != nil {
@@ -280,11 +281,11 @@ func testPublishWaitsForReinstalledBinary(t *testing.T) {
 func TestPublishErrorIsShort(t *testing.T) {
 	launch := &model.Launch{ID: 1_795_392_000_000_000}
 	l := New(Options{
-		Base:     t.TempDir(),
-		Cluster:  "c",
-		Machines: func() []string { return launch.Machines },
-		URLs:     func(*model.Job) []string { return nil },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		StateBaseDir: t.TempDir(),
+		ClusterID:    "c",
+		Machines:     func() []string { return launch.Machines },
+		GatewayURLs:  func(*model.Job) []string { return nil },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	for i := range 40 {
 		launch.Machines = append(launch.Machines, fmt.Sprintf("m%d", i))
@@ -296,8 +297,8 @@ func TestPublishErrorIsShort(t *testing.T) {
 	}
 }
 
-// A key from Options.Key is written to a file for the wrapper. The key that this host generated is kept for wrappers
-// that an older version started.
+// A key from Options.MachineKey is written to a file for the wrapper. The key that this host generated is kept for
+// wrappers that an older version started.
 func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -305,9 +306,9 @@ func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 	}
 	useDerived := false
 	l := New(Options{
-		Base:    t.TempDir(),
-		Cluster: "c",
-		Key: func(launch model.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
+		StateBaseDir: t.TempDir(),
+		ClusterID:    "c",
+		MachineKey: func(launch model.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
 			return fmt.Sprint("k", launch), key, useDerived && machine == "m"
 		},
 	})
@@ -315,7 +316,7 @@ func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	publicKeyFile := filepath.Join(KeysDir(l.options.Base, "c"), "m.pub.pem")
+	publicKeyFile := filepath.Join(KeysDir(l.options.StateBaseDir, "c"), "m.pub.pem")
 	before, err := os.ReadFile(publicKeyFile)
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func KeysDir(base, cluster string) string { return filepath.Join(base, cluster, 
 
 // stateDir returns the state directory of the named machine.
 func (l *Launcher) stateDir(name string) string {
-	return filepath.Join(l.options.Base, l.options.Cluster, "machines", url.PathEscape(name))
+	return filepath.Join(l.options.StateBaseDir, l.options.ClusterID, "machines", url.PathEscape(name))
 }
 
 // prepareMachine makes sure that the named machine has a state directory and a private key file, and returns their
@@ -38,9 +38,9 @@ func (l *Launcher) stateDir(name string) string {
 func (l *Launcher) prepareMachine(launch model.LaunchID, name string) (machinePaths, error) {
 	paths := machinePaths{stateDir: l.stateDir(name)}
 
-	// Prefer a key from Options.Key, because nodes on other hosts can verify it too.
-	if l.options.Key != nil {
-		if keyName, key, ok := l.options.Key(launch, name); ok {
+	// Prefer a key from Options.MachineKey, because nodes on other hosts can verify it too.
+	if l.options.MachineKey != nil {
+		if keyName, key, ok := l.options.MachineKey(launch, name); ok {
 			paths.keyFile = filepath.Join(paths.stateDir, "key-"+keyName+".pem")
 			dirErr := fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir)
 			keyErr := writePrivateKey(paths.keyFile, key)
@@ -50,7 +50,7 @@ func (l *Launcher) prepareMachine(launch model.LaunchID, name string) (machinePa
 
 	// Otherwise use a key that is generated on this host.
 	paths.keyFile = filepath.Join(paths.stateDir, "key.pem")
-	publicKeyFile := filepath.Join(KeysDir(l.options.Base, l.options.Cluster), wire.KeyFileName(name))
+	publicKeyFile := filepath.Join(KeysDir(l.options.StateBaseDir, l.options.ClusterID), wire.KeyFileName(name))
 	for _, dir := range []string{paths.stateDir, filepath.Dir(publicKeyFile)} {
 		if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 			return paths, err

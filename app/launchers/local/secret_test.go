@@ -22,12 +22,12 @@ func TestPublishWithholdsNodeSecrets(t *testing.T) {
 		t.Setenv(name, "hush")
 	}
 	l := New(Options{
-		Base:     base,
-		Cluster:  "c",
-		Machines: func() []string { return []string{"a"} },
-		URLs:     func(*model.Job) []string { return nil },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
-		Withhold: settings.SecretVariables(),
+		StateBaseDir:  base,
+		ClusterID:     "c",
+		Machines:      func() []string { return []string{"a"} },
+		GatewayURLs:   func(*model.Job) []string { return nil },
+		Secrets:       func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		SecretEnvVars: settings.SecretVariables(),
 	})
 	launch := &model.Launch{ID: 1, Machines: []string{"a"}}
 	if err := l.Publish(t.Context(), launch, &model.Job{WrapperPath: script}, time.Minute); err != nil {

@@ -48,7 +48,7 @@ func (l *Launcher) startOnSimulatedMachines(
 	if len(permanent) == 0 {
 		return summarizeErrors(transient)
 	}
-	return &model.UnstartedError{Why: permanent, Rest: summarizeErrors(transient)}
+	return &model.UnstartedError{Reasons: permanent, TemporaryErr: summarizeErrors(transient)}
 }
 
 // startConcurrently calls startFunc for all machines concurrently, and returns the failures. A failure is permanent if
@@ -152,10 +152,10 @@ func (l *Launcher) prepareWrapperArgs(machine string, spec wrapperSpec) ([]strin
 	} else {
 		// A standby wrapper gets only the jobs that have the same --place key.
 		subcommand = []string{"wait"}
-		modeFlags = []string{"--pin", pin, "--place", l.Place(spec.job), "--spread", spec.connectSpread.String()}
+		modeFlags = []string{"--pin", pin, "--place", l.StandbyKey(spec.job), "--spread", spec.connectSpread.String()}
 	}
-	urls := strings.Join(l.options.URLs(spec.job), ",")
-	connectionFlags := []string{"--machine", machine, "--cluster", l.options.Cluster, "--urls", urls}
+	urls := strings.Join(l.options.GatewayURLs(spec.job), ",")
+	connectionFlags := []string{"--machine", machine, "--cluster", l.options.ClusterID, "--urls", urls}
 	fileFlags := []string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir}
 	return slices.Concat(subcommand, connectionFlags, modeFlags, fileFlags), nil
 }

@@ -13,9 +13,9 @@ const maxDay = 47481
 
 // Calendar holds the days off, such as public holidays, that one iCalendar file lists.
 type Calendar struct {
-	// Spans lists the ranges of consecutive days off, in order. Each span holds its first and its last day, as days
-	// since 1970-01-01. Spans neither overlap nor touch.
-	Spans    [][2]int64
+	// DaysOff lists the ranges of consecutive days off, in order. Each span holds its first and its last day, as days
+	// since 1970-01-01. DaysOff neither overlap nor touch.
+	DaysOff  [][2]int64
 	Warnings []Warning
 }
 
@@ -58,7 +58,7 @@ func (r *Reader) Read(text string) (*Calendar, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Calendar{Spans: c.mergedDayRanges(), Warnings: append(warnings, c.warnings.toWarnings()...)}, nil
+	return &Calendar{DaysOff: c.mergedDayRanges(), Warnings: append(warnings, c.warnings.toWarnings()...)}, nil
 }
 
 // chargeWorkBudget counts n steps of work against the Reader's limit. It returns errTooMuchWork if the limit is

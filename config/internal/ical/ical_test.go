@@ -28,7 +28,7 @@ func readSummary(t *testing.T, text string) (spans, warnings string) {
 		return "", ""
 	}
 	format := func(day int64) string { return strings.TrimPrefix(dayNumberToTime(day).Format(time.DateOnly), "2031-") }
-	for _, span := range cal.Spans[:min(len(cal.Spans), 3)] {
+	for _, span := range cal.DaysOff[:min(len(cal.DaysOff), 3)] {
 		spans += " " + format(span[0])
 		if span[1] > span[0] {
 			spans += ".." + format(span[1])
@@ -276,7 +276,7 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		earliest := int64(0)
-		for _, span := range cal.Spans {
+		for _, span := range cal.DaysOff {
 			if span[0] < earliest || span[1] < span[0] || span[1] > maxDay {
 				t.Fatalf("span = %v, want an ordered range between day %d and maxDay", span, earliest)
 			}

@@ -23,7 +23,7 @@ func (b *bareStandbyRole) setUp(json.RawMessage, emitFunc) (any, error) {
 	return b.serve(func(ws *websocket.Conn) {
 		ctx := context.Background()
 		err := sendBareMessage(ctx, ws, &wire.Message{
-			Type: wire.TypeChallenge, Versions: []int{wire.Version}, Waits: true, LeaderAge: new(int64),
+			Type: wire.TypeChallenge, Versions: []int{wire.Version}, AcceptsStandby: true, LeaderAge: new(int64),
 		})
 		for err == nil {
 			err = answerStandbyMessage(ctx, ws)
@@ -41,9 +41,9 @@ func answerStandbyMessage(ctx context.Context, ws *websocket.Conn) error {
 	if err != nil {
 		return err
 	}
-	response := &wire.Message{Run: request.Run, Ask: request.Ask}
+	response := &wire.Message{Run: request.Run, RequestNum: request.RequestNum}
 	switch request.Type {
-	case wire.TypeWait:
+	case wire.TypeStandby:
 		response.Type = wire.TypeRuns
 	case wire.TypeBeat:
 		response.Type = wire.TypeBeat

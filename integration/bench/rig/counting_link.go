@@ -91,7 +91,7 @@ func (l *countingLink) countStored(ack *wire.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, size := range l.unacked {
-		if id.run == ack.Run && id.seq < ack.Next {
+		if id.run == ack.Run && id.seq < ack.NextSeq {
 			l.machine.fleet.count(BytesStored, size)
 			delete(l.unacked, id)
 		}

@@ -89,8 +89,8 @@ func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 		return nil, err
 	}
 	key := ed25519.NewKeyFromSeed(f.spec.Seed)
-	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, Place: standbyInstallPath}
-	f.options.Prove = func(transcript []byte) (*wire.IdentityProof, error) {
+	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, StandbyKey: standbyInstallPath}
+	f.options.ProveIdentity = func(transcript []byte) (*wire.IdentityProof, error) {
 		public := wire.Base64Bytes(key.Public().(ed25519.PublicKey))
 		return &wire.IdentityProof{Kind: wire.ProofFileKey, Key: public, Signature: ed25519.Sign(key, transcript)}, nil
 	}
@@ -163,10 +163,10 @@ func (f *fleetRole) launch(launch LaunchInfo) (any, error) {
 		opts.Machine = name
 		opts.Launch = launch.Launch
 		opts.Token = launch.Token
-		opts.Window = launch.Window
-		opts.Spread = launch.Spread
-		opts.Waits = launch.Launch == ""
-		if !opts.Waits {
+		opts.StartWindow = launch.Window
+		opts.MaxDialDelay = launch.Spread
+		opts.IsStandby = launch.Launch == ""
+		if !opts.IsStandby {
 			if m.hasSeen(launch.Launch) {
 				continue // a minion runs each Salt job once
 			}
@@ -190,9 +190,9 @@ func (f *fleetRole) startWrapper(m *machine, opts wrapper.Options, delay time.Du
 	successor := &handover{machine: m, opts: opts, ready: make(chan struct{})}
 	deps := wrapper.Dependencies{
 		Dialer: countingDialer{wrapper.NewDialer(opts.Pin), m}, Locker: m, Journal: m, Executor: m,
-		Boot: f.timeSinceBoot, Temp: f.createTemp, Succession: successor,
+		TimeSinceBoot: f.timeSinceBoot, CreateTemp: f.createTemp, Handover: successor,
 	}
-	host := wrapper.HostInfo{BootID: "boot-" + opts.Machine, Host: opts.Machine, Build: "bench"}
+	host := wrapper.HostInfo{BootID: "boot-" + opts.Machine, Host: opts.Machine, WrapperVersion: "bench"}
 	f.wg.Go(func() {
 		defer func() { <-f.slots }()
 		if sleep.For(f.ctx, delay) && !m.isOff.Load() {
@@ -228,9 +228,9 @@ type handover struct {
 	once    sync.Once
 }
 
-func (*handover) Replaced() bool { return false }
+func (*handover) IsBinaryReplaced() bool { return false }
 
-func (h *handover) Ready() {
+func (h *handover) NotifyReady() {
 	h.once.Do(func() {
 		h.machine.fleet.count(ReadyStandbys, 1)
 		close(h.ready)
@@ -239,7 +239,7 @@ func (h *handover) Ready() {
 
 func (h *handover) Start(ctx context.Context) error {
 	opts := h.opts
-	opts.Spread = 0
+	opts.MaxDialDelay = 0
 	select {
 	case <-h.machine.fleet.startWrapper(h.machine, opts, 0):
 		return nil

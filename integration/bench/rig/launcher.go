@@ -65,11 +65,11 @@ func (n *nodeRole) emitLaunch(launch *model.Launch, window, delay time.Duration)
 	return nil
 }
 
-// Ping implements scheduler.Launcher. No machine responds, because none exists.
-func (l fakeLauncher) Ping(context.Context, []string, func(string)) error { return nil }
+// PingMachines implements scheduler.Launcher. No machine responds, because none exists.
+func (l fakeLauncher) PingMachines(context.Context, []string, func(string)) error { return nil }
 
-// Place implements scheduler.Launcher. It keeps the local launcher from starting real standby wrappers.
-func (fakeLauncher) Place(*model.Job) string { return "" }
+// StandbyKey implements scheduler.Launcher. It keeps the local launcher from starting real standby wrappers.
+func (fakeLauncher) StandbyKey(*model.Job) string { return "" }
 
 const (
 	maxConcurrentGrants = 512       // grant requests in flight
@@ -98,8 +98,8 @@ func (n *nodeRole) commitGrant(ctx context.Context, launch *model.Launch, i int)
 	info := model.WrapperInfo{
 		Launch: launch.ID, Machine: machine, BootID: "boot-" + machine, Host: machine, Version: "bench",
 	}
-	req := model.GrantRequest{Ref: ref, Nonce: nonceFor(ref), Ask: 1, Sight: info}
-	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: req})
+	req := model.GrantRequest{Ref: ref, Nonce: nonceFor(ref), RequestNum: 1, Wrapper: info}
+	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Request: req})
 	if err != nil {
 		return err
 	}

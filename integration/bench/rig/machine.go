@@ -139,7 +139,7 @@ func (p *process) SignalAll(sig syscall.Signal) {
 }
 
 func (*process) PID() int                     { return 1 }
-func (*process) Start() uint64                { return 1 }
+func (*process) StartTime() uint64            { return 1 }
 func (*process) ReadRest([]byte) (int, error) { return 0, io.EOF }
 func (*process) StopReading()                 {}
 func (p *process) Wait()                      { <-p.ctx.Done() }

@@ -113,7 +113,7 @@ func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
 		return nil, err
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	opts := app.Options{Node: settings, Log: log, OwnsProcess: true, Seams: n.hooks()}
+	opts := app.Options{Node: settings, Log: log, OwnsProcess: true, Hooks: n.hooks()}
 	if n.app, err = app.New(opts); err != nil {
 		return nil, err
 	}
@@ -208,18 +208,18 @@ func (n *nodeRole) clusterID() (string, error) {
 // hooks returns the app hooks that instrument the node and apply its spec.
 func (n *nodeRole) hooks() app.Hooks {
 	hooks := app.Hooks{
-		FSM: func(store *fsm.Store) cluster.StateMachine {
+		WrapFSM: func(store *fsm.Store) cluster.StateMachine {
 			n.store.Store(store)
 			return &recordingFSM{Store: store, recorder: &n.snapshots}
 		},
-		Cluster: func(c *cluster.Config) {
+		ClusterConfig: func(c *cluster.Config) {
 			c.WrapLogStore = func(s raft.LogStore) raft.LogStore {
 				return &countingLogStore{LogStore: s, counter: &n.logCounts}
 			}
 			isDue := c.SnapshotDue
 			c.SnapshotDue = func(since time.Duration) bool { return n.snapshotRequested.Swap(false) || isDue(since) }
 		},
-		Proposer: func(p app.Proposer) app.Proposer {
+		WrapProposer: func(p app.Proposer) app.Proposer {
 			if c, ok := p.(*cluster.Node); ok {
 				n.clusterNode.Store(c)
 			}
@@ -237,7 +237,7 @@ func (n *nodeRole) hooks() app.Hooks {
 	}
 	if n.spec.Publish != PublishRealWrappers {
 		machines := MachineNames(n.spec.StandbyMachines)
-		hooks.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
+		hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher {
 			fake := fakeLauncher{Launcher: l, node: n}
 			if n.spec.Publish == PublishStandby {
 				return standbyLauncher{fake, machines}
@@ -275,14 +275,14 @@ func (n *nodeRole) handlers() map[string]handler {
 		}
 		view := store.View()
 		backlog := uint64(0)
-		for _, r := range view.Readers() {
+		for _, r := range view.FeedReaders() {
 			backlog += view.NextEventSeq() - r.Next
 		}
 		status := clusterNode.Status()
 		return NodeState{
-			Readers:    len(view.Readers()),
+			Readers:    len(view.FeedReaders()),
 			Behind:     backlog,
-			Serving:    status.Serving,
+			Serving:    status.Leading,
 			Term:       status.Term,
 			Jobs:       view.JobCount(),
 			Unfinished: view.UnfinishedCount(),
@@ -317,7 +317,7 @@ func (n *nodeRole) countUnfinishedRuns(prefix string) (any, error) {
 	if n.store.Load().View().NextRunNumber() == 1 {
 		return 1, nil
 	}
-	for run := range n.store.Load().View().Unfinished {
+	for run := range n.store.Load().View().UnfinishedRuns {
 		if strings.HasPrefix(run.Job, prefix) {
 			count++
 		}
@@ -342,7 +342,7 @@ func (n *nodeRole) probeCommits(duration time.Duration) (any, error) {
 // startRun starts a manual run of a job and returns the run's number.
 func (n *nodeRole) startRun(job string) (any, error) {
 	b, err := fsm.Encode(n.envelope(), &fsm.StartRun{
-		Request: model.StartRequest{Job: job, Key: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())},
+		Request: model.StartRequest{Job: job, IdempotencyKey: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())},
 	})
 	if err != nil {
 		return nil, err
@@ -374,7 +374,7 @@ func (n *nodeRole) targetOutput(run uint64) (any, error) {
 	if !ok {
 		return TargetOutput{}, nil // the run's targets are not resolved yet
 	}
-	return TargetOutput{State: t.State.String(), Stored: t.Stored, Truncated: t.LeftOut}, nil
+	return TargetOutput{State: t.State.String(), Stored: t.StoredBytes, Truncated: t.LeftOutBytes}, nil
 }
 
 func (n *nodeRole) tearDown() error {

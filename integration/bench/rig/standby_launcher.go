@@ -43,14 +43,14 @@ func (l standbyLauncher) Resolve(
 // WithoutStandby is a command that never gets a standby wrapper, like that of a job with splay.
 const WithoutStandby = "true without a standby wrapper"
 
-func (standbyLauncher) Place(job *model.Job) string {
+func (standbyLauncher) StandbyKey(job *model.Job) string {
 	if strings.HasPrefix(job.Command, WithoutStandby) {
 		return ""
 	}
 	return standbyInstallPath
 }
 
-func (l standbyLauncher) Summon(_ context.Context, _ *model.Job, machines []string, spread time.Duration) error {
+func (l standbyLauncher) StartStandby(_ context.Context, _ *model.Job, machines []string, spread time.Duration) error {
 	l.node.emit("launch", LaunchInfo{Machines: machines, Spread: spread, Delay: saltDelay})
 	return nil
 }
@@ -58,21 +58,23 @@ func (l standbyLauncher) Summon(_ context.Context, _ *model.Job, machines []stri
 // ByGrain ends the command of a job whose machines must confirm that they match, as for a grain target.
 const ByGrain = " # by grain"
 
-func (standbyLauncher) Judged(job *model.Job) bool {
+func (standbyLauncher) NeedsMatchConfirmation(job *model.Job) bool {
 	return strings.HasSuffix(job.Command, ByGrain)
 }
 
-func (l standbyLauncher) Judge(ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string)) error {
+func (l standbyLauncher) ConfirmMatch(
+	ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string),
+) error {
 	sleep.For(ctx, saltDelay)
-	return l.Ping(ctx, machines, onConfirmed)
+	return l.PingMachines(ctx, machines, onConfirmed)
 }
 
-func (standbyLauncher) Certain() bool { return false }
+func (standbyLauncher) IsPublishReliable() bool { return false }
 
-func (standbyLauncher) Gathers() bool { return true }
+func (standbyLauncher) CombinesLaunches() bool { return true }
 
-// Ping implements scheduler.Launcher. Like Salt, it waits for machines that are off until its timeout.
-func (l standbyLauncher) Ping(ctx context.Context, machines []string, answered func(string)) error {
+// PingMachines implements scheduler.Launcher. Like Salt, it waits for machines that are off until its timeout.
+func (l standbyLauncher) PingMachines(ctx context.Context, machines []string, answered func(string)) error {
 	isAnyOff := false
 	for _, machine := range machines {
 		if slices.Contains(l.node.spec.OffMachines, machine) {

@@ -31,20 +31,20 @@ func Install(opts *app.Options) error {
 		return err
 	}
 	if path := os.Getenv("SP_CLOCK"); path != "" {
-		opts.Seams.Wall = func() time.Time { return time.Now().Add(readClockOffset(path)) }
+		opts.Hooks.Wall = func() time.Time { return time.Now().Add(readClockOffset(path)) }
 	}
-	opts.Seams.FSM = func(m *fsm.Store) cluster.StateMachine { return crashFSM{m, inj} }
-	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
-	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return crashLauncher{l, inj} }
-	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers {
+	opts.Hooks.WrapFSM = func(m *fsm.Store) cluster.StateMachine { return crashFSM{m, inj} }
+	opts.Hooks.WrapProposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
+	opts.Hooks.WrapLauncher = func(l scheduler.Launcher) scheduler.Launcher { return crashLauncher{l, inj} }
+	opts.Hooks.WrapStandbys = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers {
 		return crashStandbyWrappers{w, inj}
 	}
-	opts.Seams.Cluster = func(cfg *cluster.Config) {
+	opts.Hooks.ClusterConfig = func(cfg *cluster.Config) {
 		cfg.WrapLogStore = func(s raft.LogStore) raft.LogStore { return crashLogStore{s, inj} }
 		cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore { return crashStableStore{s, inj} }
 		cfg.Handler = wrapHandler(cfg.Handler, inj)
 	}
-	opts.Seams.Gateway = func(cfg *wsgateway.Config) { cfg.Leader = grantTracer{cfg.Leader, inj} }
+	opts.Hooks.GatewayConfig = func(cfg *wsgateway.Config) { cfg.Leader = grantTracer{cfg.Leader, inj} }
 	return nil
 }
 
@@ -79,7 +79,7 @@ func configureStaticCluster(opts *app.Options, getenv func(string) string) error
 //   - If SP_FED is set too, the node treats its own snapshots as received from another node. A segment that it lacks
 //     then counts as missing rather than as damage.
 func configureSegments(opts *app.Options, getenv func(string) string) error {
-	opts.Seams.Machine = func(m *fsm.Options) { m.PackAtOnce = true }
+	opts.Hooks.FSMOptions = func(m *fsm.Options) { m.CompactRunsAtOnce = true }
 	text := getenv("SP_SEGMENT_BYTES")
 	if text == "" {
 		return nil
@@ -89,8 +89,8 @@ func configureSegments(opts *app.Options, getenv func(string) string) error {
 		return fmt.Errorf("read SP_SEGMENT_BYTES: %w", err)
 	}
 	treatAsReceived := getenv("SP_FED") != ""
-	opts.Seams.Machine = func(m *fsm.Options) {
-		m.PackAtOnce = true
+	opts.Hooks.FSMOptions = func(m *fsm.Options) {
+		m.CompactRunsAtOnce = true
 		m.Output.SegmentBytes = n
 		if treatAsReceived {
 			m.Output.Origin = ""
@@ -123,7 +123,7 @@ func (p crashProposer) Propose(ctx context.Context, prio cluster.Priority, cmd [
 	id, claim := p.injector.nextMarkerID(), ""
 	if _, decoded, err := fsm.Decode(cmd); err == nil {
 		if start, ok := decoded.(*fsm.StartTarget); ok {
-			claim = " " + claimID(&start.Ask)
+			claim = " " + claimID(&start.Request)
 		}
 	}
 	p.injector.writeMarker(fmt.Sprintf("proposal %d %s%s", id, name, claim))
@@ -191,11 +191,11 @@ type crashStandbyWrappers struct {
 	injector *injector
 }
 
-func (w crashStandbyWrappers) Hand(
+func (w crashStandbyWrappers) Deliver(
 	ctx context.Context, wrapperPath string, launch *model.Launch, run model.LaunchedRun,
 ) []uint32 {
 	w.injector.hit("hand.before")
-	undelivered := w.StandbyWrappers.Hand(ctx, wrapperPath, launch, run)
+	undelivered := w.StandbyWrappers.Deliver(ctx, wrapperPath, launch, run)
 	w.injector.hit("hand.after")
 	return undelivered
 }

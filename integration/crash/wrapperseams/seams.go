@@ -127,8 +127,8 @@ type crashLink struct {
 }
 
 func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
-	if simulated := os.Getenv("SP_INIT_START"); simulated != "" && m.InitStart != "" {
-		m.InitStart = simulated
+	if simulated := os.Getenv("SP_INIT_START"); simulated != "" && m.PID1Start != "" {
+		m.PID1Start = simulated
 	}
 	point := map[wire.Type]string{wire.TypeStart: "claim", wire.TypeResult: "result"}[m.Type]
 	if point == "" {

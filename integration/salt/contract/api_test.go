@@ -20,7 +20,7 @@ func newAPIClient(t *testing.T, rig *saltrig.Rig) *saltclient.API {
 		EAuth:    credentials.EAuth,
 		User:     credentials.Username,
 		Password: func() (string, error) { return credentials.Password, nil },
-		Limit:    80 * time.Second, // the contract suite's longest timeout
+		Timeout:  80 * time.Second, // the contract suite's longest timeout
 	})
 	t.Cleanup(client.Close)
 	return client

@@ -30,10 +30,10 @@ const unusualMinionID = "Büro 1,'x'$(y)"
 func startBridge(t *testing.T, rig *saltrig.Rig) *saltclient.Bridge {
 	t.Helper()
 	bridge := saltclient.NewBridge(saltclient.BridgeOptions{
-		Name:   "m1",
-		Python: rig.Python,
-		Config: rig.Masters[0].Conf,
-		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Name:      "m1",
+		Python:    rig.Python,
+		ConfigDir: rig.Masters[0].Conf,
+		Logger:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -181,11 +181,11 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		ctx := await.Context(t)
 		id := model.LaunchIDAt(time.Now())
 		publication := &saltclient.Publication{
-			ID:       id,
-			Function: "cmd.run_all",
-			Kwargs:   map[string]any{"cmd": "sleep 1; echo done"},
-			Output:   100,
-			Target:   saltclient.TargetExpression{Type: "list", Text: rig.IDs()},
+			ID:          id,
+			Function:    "cmd.run_all",
+			Kwargs:      map[string]any{"cmd": "sleep 1; echo done"},
+			OutputLimit: 100,
+			Target:      saltclient.TargetExpression{Type: "list", Text: rig.IDs()},
 		}
 		if _, err := bridge.Publish(ctx, publication); err != nil {
 			t.Fatal(err)
@@ -210,7 +210,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		t.Logf("answers again %s after %s", time.Since(start).Round(time.Millisecond), sig)
 		// Returns that arrived while the bridge was down are read from the job cache.
 		for {
-			got, err := bridge.Returns(ctx, id, rig.IDs(), publication.Output)
+			got, err := bridge.Returns(ctx, id, rig.IDs(), publication.OutputLimit)
 			notDone := func(ret saltclient.Return) bool { return ret.Stdout != "done" }
 			if err == nil && len(got) == len(rig.IDs()) && !slices.ContainsFunc(got, notDone) {
 				break
@@ -226,7 +226,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 // testConfigReload checks that the bridge picks up changes to the master's configuration without a restart.
 func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig) {
 	group := saltclient.TargetExpression{Type: "nodegroup", Text: []string{"new"}}
-	if _, err := bridge.Resolve(t.Context(), group); !errors.Is(err, saltclient.ErrExpression) {
+	if _, err := bridge.Resolve(t.Context(), group); !errors.Is(err, saltclient.ErrInvalidExpression) {
 		t.Fatalf("Resolve before the nodegroup exists = %v, want ErrExpression", err)
 	}
 	dir := filepath.Join(rig.Masters[0].Conf, "master.d")

@@ -77,10 +77,10 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 	application, err := app.New(app.Options{
 		Node: nodeSettings(t, dir, apiPort),
 		Log:  slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Seams: app.Hooks{
-			FSM:      func(m *fsm.Store) cluster.StateMachine { node.state = m; return m },
-			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node: node} },
-			Identity: wsgateway.NewSaltKeyVerifier(node.acceptedKeys),
+		Hooks: app.Hooks{
+			WrapFSM:      func(m *fsm.Store) cluster.StateMachine { node.state = m; return m },
+			WrapLauncher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node: node} },
+			Identity:     wsgateway.NewSaltKeyVerifier(node.acceptedKeys),
 		},
 	})
 	if err != nil {
@@ -178,9 +178,9 @@ func (l testLauncher) Resolve(
 	return out, nil
 }
 
-func (l testLauncher) Certain() bool { return false }
+func (l testLauncher) IsPublishReliable() bool { return false }
 
-func (l testLauncher) Ping(_ context.Context, machines []string, answered func(string)) error {
+func (l testLauncher) PingMachines(_ context.Context, machines []string, answered func(string)) error {
 	for _, machine := range machines {
 		answered(machine)
 	}
@@ -311,7 +311,7 @@ func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
 		if err := os.WriteFile(n.releaseFile, nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.waitForResults(t, run)[minion.ID]; got.State != "ok" || got.Presumed {
+		if got := n.waitForResults(t, run)[minion.ID]; got.State != "ok" || got.Assumed {
 			t.Errorf("target = %+v, want ok and not presumed", got)
 		}
 	}

@@ -164,9 +164,9 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 // newStarter returns a Starter that builds publications the way a node does, but with placeholder URLs and secrets.
 func (e *saltEnv) newStarter(useModule bool) *saltclient.PublicationBuilder {
 	return &saltclient.PublicationBuilder{
-		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", Module: useModule,
-		Identity: func() string { return model.IdentitySaltKey },
-		URLs:     func(*model.Job) []string { return []string{"wss://127.0.0.1:1"} },
-		Secrets:  func(model.LaunchID) (string, string, error) { return "token", strings.Repeat("ab", 32), nil },
+		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", UseSaltModule: useModule,
+		IdentityMode: func() string { return model.IdentitySaltKey },
+		URLs:         func(*model.Job) []string { return []string{"wss://127.0.0.1:1"} },
+		Secrets:      func(model.LaunchID) (string, string, error) { return "token", strings.Repeat("ab", 32), nil },
 	}
 }

@@ -26,38 +26,38 @@ const (
 // Advice says what an operator can do about a backlog.
 const Advice = `spread these jobs with splay, or see "Too much work" in: spctl help planning`
 
-// Share is one job's part of the backlog.
-type Share struct {
-	Machines  int           `cbor:"1,keyasint,omitempty"`
-	LaunchAge time.Duration `cbor:"2,keyasint,omitempty"` // of the oldest queued launch
-	UpdateAge time.Duration `cbor:"3,keyasint,omitempty"` // of the oldest queued update
-	OldestRun uint64        `cbor:"4,keyasint,omitempty"` // the lowest number of a run that waits, or 0
-	LostStart bool          `cbor:"5,keyasint,omitempty"` // the backlog has just cost the job a start
+// JobBacklog is one job's part of the backlog.
+type JobBacklog struct {
+	Machines   int           `cbor:"1,keyasint,omitempty"`
+	LaunchAge  time.Duration `cbor:"2,keyasint,omitempty"` // of the oldest queued launch
+	UpdateAge  time.Duration `cbor:"3,keyasint,omitempty"` // of the oldest queued update
+	OldestRun  uint64        `cbor:"4,keyasint,omitempty"` // the lowest number of a run that waits, or 0
+	CausedSkip bool          `cbor:"5,keyasint,omitempty"` // the backlog has just cost the job a start
 }
 
 // Plus returns the combination of two shares.
-func (s Share) Plus(other Share) Share {
-	return Share{
-		Machines:  s.Machines + other.Machines,
-		LaunchAge: max(s.LaunchAge, other.LaunchAge),
-		UpdateAge: max(s.UpdateAge, other.UpdateAge),
-		OldestRun: cmp.Or(min(s.OldestRun, other.OldestRun), s.OldestRun, other.OldestRun),
-		LostStart: s.LostStart || other.LostStart,
+func (s JobBacklog) Plus(other JobBacklog) JobBacklog {
+	return JobBacklog{
+		Machines:   s.Machines + other.Machines,
+		LaunchAge:  max(s.LaunchAge, other.LaunchAge),
+		UpdateAge:  max(s.UpdateAge, other.UpdateAge),
+		OldestRun:  cmp.Or(min(s.OldestRun, other.OldestRun), s.OldestRun, other.OldestRun),
+		CausedSkip: s.CausedSkip || other.CausedSkip,
 	}
 }
 
 // ByJob holds the share of each job that has one.
-type ByJob map[string]Share
+type ByJob map[string]JobBacklog
 
 // Add adds to a job's share.
-func (b ByJob) Add(job string, share Share) {
+func (b ByJob) Add(job string, share JobBacklog) {
 	if old, isKnown := b[job]; isKnown || len(b) < maxJobs {
 		b[job] = old.Plus(share)
 	}
 }
 
 // Total returns the combination of all shares.
-func (b ByJob) Total() (total Share) {
+func (b ByJob) Total() (total JobBacklog) {
 	for _, share := range b {
 		total = total.Plus(share)
 	}
@@ -74,7 +74,7 @@ func (b ByJob) Warning() string {
 	if total.UpdateAge >= warningAge {
 		effects = append(effects, fmt.Sprintf("output has waited %s to be stored", total.UpdateAge.Round(time.Second)))
 	}
-	if total.LostStart {
+	if total.CausedSkip {
 		effects = append(effects, "starts were skipped")
 	}
 	if len(effects) == 0 {

@@ -28,7 +28,7 @@ var (
 // never due. That Schedule's Err method reports the failure.
 func CompileCached(s *model.Schedule) *Schedule {
 	key := *s
-	key.Written = "" // the expression as the user wrote it adds nothing to the other fields
+	key.AsWritten = "" // the expression as the user wrote it adds nothing to the other fields
 	if cached, ok := scheduleCache.Get(key); ok {
 		return cached
 	}
@@ -43,7 +43,9 @@ func compileJobSchedule(s *model.Schedule) *Schedule {
 		return invalidSchedule(err)
 	}
 	// The configuration has already warned if the job doesn't say how its day fields combine.
-	opts := Options{Location: loc, Or: s.MatchAny, And: !s.MatchAny, Every: s.Every, Except: s.Except}
+	opts := Options{
+		Location: loc, DayMatchOr: s.MatchEitherDay, DayMatchAnd: !s.MatchEitherDay, Every: s.Every, Except: s.Except,
+	}
 	var compiled *Schedule
 	if entries := EntriesOf(s); entries != nil {
 		compiled, err = ParseList(entries, opts)
@@ -63,10 +65,10 @@ func FieldsOf(s *model.Schedule) Fields {
 
 // EntriesOf returns the expressions of a job's schedule if it has several, or else nil.
 func EntriesOf(s *model.Schedule) []string {
-	if s.More == "" {
+	if s.ExtraEntries == "" {
 		return nil
 	}
-	return strings.Split(FieldsOf(s).Expr()+"\n"+s.More, "\n")
+	return strings.Split(FieldsOf(s).Expr()+"\n"+s.ExtraEntries, "\n")
 }
 
 // invalidSchedule returns a Schedule that is never due and whose Err method returns err.

@@ -25,7 +25,7 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 	if got := next(); got != "2026-02-13T10:00:00Z" {
 		t.Errorf("next Friday the 13th = %s, want 2026-02-13T10:00:00Z", got)
 	}
-	s.MatchAny = true
+	s.MatchEitherDay = true
 	if got := next(); got != "2026-01-02T10:00:00Z" {
 		t.Errorf("next Friday or 13th = %s, want 2026-01-02T10:00:00Z", got)
 	}
@@ -50,7 +50,7 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 func TestOfCachesSchedules(t *testing.T) {
 	s := model.Schedule{Min: "0", Hour: "1", Dom: "*", Mon: "*", Dow: "*"}
 	written := s
-	written.Written = "0 1 * * *"
+	written.AsWritten = "0 1 * * *"
 	if CompileCached(&s) != CompileCached(&written) {
 		t.Error("the same schedule was compiled twice")
 	}

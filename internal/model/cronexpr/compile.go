@@ -40,7 +40,7 @@ func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, orRequested bool
 }
 
 // combinesDayFieldsWithOr reports whether the schedule means "day of month OR day of week", as opposed to AND.
-// orRequested is the value of Options.Or.
+// orRequested is the value of Options.DayMatchOr.
 func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 	return orRequested && restrictsBothDayFields(s.fields)
 }

@@ -28,14 +28,15 @@ type Fields struct{ Sec, Min, Hour, Dom, Mon, Dow, Year string }
 type Options struct {
 	// Location is the time zone in which the fields are evaluated. Nil means UTC.
 	Location *time.Location
-	// Or corresponds to `day_match: or`: if the day-of-month and day-of-week fields are both restricted, a day needs to
-	// match only one of them. As in Vixie cron, a field that starts with `*` or `?` does not count as restricted. So
-	// with `*/2`, a day must still match both fields.
-	Or bool
-	// And corresponds to an explicit `day_match: and`: a day must match both day fields. That is also the default, so
-	// this option only confirms the intent when both fields are restricted. Without the confirmation, Compile adds a
-	// warning, and Parse rejects an expression with five or six fields. The option is ignored if Options.Or is true.
-	And bool
+	// DayMatchOr corresponds to `day_match: or`: if the day-of-month and day-of-week fields are both restricted, a day
+	// needs to match only one of them. As in Vixie cron, a field that starts with `*` or `?` does not count as
+	// restricted. So with `*/2`, a day must still match both fields.
+	DayMatchOr bool
+	// DayMatchAnd corresponds to an explicit `day_match: and`: a day must match both day fields. That is also the
+	// default, so this option only confirms the intent when both fields are restricted. Without the confirmation,
+	// Compile adds a warning, and Parse rejects an expression with five or six fields. The option is ignored if
+	// Options.DayMatchOr is true.
+	DayMatchAnd bool
 	// Every limits the schedule to every nth day, week or month, as in `2 weeks from 2026-01-10`. Weeks start on
 	// Monday.
 	Every string
@@ -96,7 +97,7 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	}
 
 	s := &Schedule{fields: fields, fixedTime: !hasWildcardTimeField(fields)}
-	if errs := s.compileFieldsToBitSets(parsed, opts.Or); len(errs) > 0 {
+	if errs := s.compileFieldsToBitSets(parsed, opts.DayMatchOr); len(errs) > 0 {
 		return nil, errs
 	}
 	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
@@ -130,7 +131,7 @@ func findLikelyMistakes(f Fields, opts Options) (warnings []string) {
 // isDayMatchAmbiguous reports whether a schedule restricts both the day of the month and the day of the week, but
 // doesn't say how to combine them. Vixie cron combines the two fields with OR, whereas Saltpeter uses AND.
 func isDayMatchAmbiguous(fields Fields, opts Options) bool {
-	return !opts.Or && !opts.And && restrictsBothDayFields(fields)
+	return !opts.DayMatchOr && !opts.DayMatchAnd && restrictsBothDayFields(fields)
 }
 
 // Next returns the first scheduled time after the given time, or false if there is none. The returned time is a whole

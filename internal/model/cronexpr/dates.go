@@ -30,7 +30,7 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 	if opts.Every == "" && opts.Except == "" {
 		return nil
 	}
-	s.filter = &dayFilter{matchEither: s.combinesDayFieldsWithOr(opts.Or)}
+	s.filter = &dayFilter{matchEither: s.combinesDayFieldsWithOr(opts.DayMatchOr)}
 
 	var err error
 	if opts.Every != "" {
@@ -160,7 +160,7 @@ func (s *Schedule) skippedDaysBetween(start, end time.Time) (skipped []SkippedDa
 	last := dateAsUTCMidnight(end.In(s.loc))
 	for day := first; !day.After(last) && len(skipped) < maxExplanationItems; day = day.AddDate(0, 0, 1) {
 		if reason := s.skipReasonOn(day.Date()); reason != "" {
-			skipped = append(skipped, SkippedDay{Day: day.Format(time.DateOnly), For: reason})
+			skipped = append(skipped, SkippedDay{Day: day.Format(time.DateOnly), Reason: reason})
 		}
 	}
 	return skipped

@@ -129,7 +129,7 @@ func TestExplainListsSkippedDaysAcrossClockChanges(t *testing.T) {
 	} {
 		e := Explain(ScheduleText{Expr: "0 12 * * *", Zone: c.zone, Except: c.except}, mustParseTime(t, c.after), 5)
 		var days []string
-		for _, skipped := range e.Off {
+		for _, skipped := range e.SkippedDays {
 			days = append(days, skipped.Day)
 		}
 		if got := strings.Join(days, " "); got != c.want {
@@ -257,7 +257,7 @@ func TestExplainListsSkippedDays(t *testing.T) {
 		{"2026-12-26", "xmas"},
 		{"2027-01-02", "every 2 weeks from 2026-12-12"},
 	}
-	if !slices.Equal(e.Off, want) || len(e.Next) != 1 || e.Next[0].Format(time.DateOnly) != "2027-01-09" {
-		t.Errorf("next %v, off %v, want %v", e.Next, e.Off, want)
+	if !slices.Equal(e.SkippedDays, want) || len(e.Next) != 1 || e.Next[0].Format(time.DateOnly) != "2027-01-09" {
+		t.Errorf("next %v, off %v, want %v", e.Next, e.SkippedDays, want)
 	}
 }

@@ -13,35 +13,36 @@ import (
 //	 "off":[{"day":"2025-12-25","for":"holidays"}],"warnings":[]}
 //	{"valid":false,"errors":[…]}
 type Explanation struct {
-	Valid    bool         `json:"valid"`
-	Never    bool         `json:"never"`    // the schedule is never due again
-	Next     []time.Time  `json:"next"`     // the next scheduled times, in UTC
-	Off      []SkippedDay `json:"off"`      // the skipped days, up to the last time in Next
-	Warnings []string     `json:"warnings"` // messages for the user
-	Errors   Errors       `json:"errors"`
+	Valid       bool         `json:"valid"`
+	Never       bool         `json:"never"`    // the schedule is never due again
+	Next        []time.Time  `json:"next"`     // the next scheduled times, in UTC
+	SkippedDays []SkippedDay `json:"off"`      // the skipped days, up to the last time in Next
+	Warnings    []string     `json:"warnings"` // messages for the user
+	Errors      Errors       `json:"errors"`
 }
 
 // SkippedDay is a day that matches a schedule's cron fields, but is skipped because of [Options.Every] or
 // [Options.Except].
 type SkippedDay struct {
 	Day string `json:"day"` // date in the schedule's time zone
-	// For is the reason: a calendar name, the excluded date, or a recurrence such as "every 2 weeks from 2026-01-10".
-	For string `json:"for"`
+	// Reason is the reason: a calendar name, the excluded date, or a recurrence such as "every 2 weeks from
+	// 2026-01-10".
+	Reason string `json:"for"`
 }
 
 // SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", rather than
 // because of an excluded date. The released JSON has no field for that, and a calendar's name can't contain a space.
-func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
+func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.Reason, "every ") }
 
 // ScheduleText is a schedule as the user writes it.
 type ScheduleText struct {
 	Expr string // the cron expression
 	Zone string // an IANA time zone name, or "" for UTC
-	// Match is the day_match setting. It says whether a day must match both the day-of-month and the day-of-week field
-	// ("and"), or only one of them ("or"). It may be empty if the expression is unambiguous.
-	Match  string
-	Every  string // an interval such as "2 weeks from 2026-01-10" (see [Options.Every])
-	Except string // the excluded days (see [Options.Except])
+	// DayMatch is the day_match setting. It says whether a day must match both the day-of-month and the day-of-week
+	// field ("and"), or only one of them ("or"). It may be empty if the expression is unambiguous.
+	DayMatch string
+	Every    string // an interval such as "2 weeks from 2026-01-10" (see [Options.Every])
+	Except   string // the excluded days (see [Options.Except])
 }
 
 // maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.
@@ -56,7 +57,8 @@ func Explain(def ScheduleText, after time.Time, n int) Explanation {
 // ExplainList is like Explain, with several expressions in place of def.Expr.
 func ExplainList(exprs []string, def ScheduleText, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(def.Zone)
-	opts := Options{Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except}
+	opts := Options{Location: loc, DayMatchOr: def.DayMatch == "or", DayMatchAnd: def.DayMatch == "and",
+		Every: def.Every, Except: def.Except}
 	s, parseErr := ParseList(exprs, opts)
 	if err := errors.Join(parseErr, zoneErr); err != nil {
 		return Explanation{Errors: collectFieldErrors(err)}
@@ -86,7 +88,7 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		e.Next = append(e.Next, next.UTC())
 		last = next
 	}
-	e.Off = s.skippedDaysBetween(after, last)
+	e.SkippedDays = s.skippedDaysBetween(after, last)
 	return e
 }
 
@@ -119,5 +121,5 @@ func (e Explanation) MarshalJSON() ([]byte, error) {
 		Off      []SkippedDay `json:"off,omitempty"`
 		Warnings []string     `json:"warnings"`
 	}
-	return json.Marshal(valid{Valid: true, Never: e.Never, Next: e.Next, Off: e.Off, Warnings: e.Warnings})
+	return json.Marshal(valid{Valid: true, Never: e.Never, Next: e.Next, Off: e.SkippedDays, Warnings: e.Warnings})
 }

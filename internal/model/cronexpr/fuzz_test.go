@@ -20,12 +20,12 @@ func FuzzParse(f *testing.F) {
 	}
 	loc := mustLoadLocation(f, "America/New_York")
 	f.Fuzz(func(t *testing.T, expr string, or bool, after int64) {
-		fields, s, err := Parse(expr, Options{Or: or, Location: loc})
+		fields, s, err := Parse(expr, Options{DayMatchOr: or, Location: loc})
 		if err != nil {
 			assertErrorsWellFormed(t, expr, err)
 			return
 		}
-		recompiled, err := Compile(fields, Options{Or: or, Location: loc})
+		recompiled, err := Compile(fields, Options{DayMatchOr: or, Location: loc})
 		if err != nil {
 			t.Fatalf("%q parses, but its fields %+v do not compile: %v", expr, fields, err)
 		}

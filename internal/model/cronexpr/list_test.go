@@ -34,7 +34,7 @@ func TestListHasMergedStartsOfItsEntries(t *testing.T) {
 		month := time.Month(rapid.IntRange(1, 48).Draw(rt, "month"))
 		_, change := time.Date(2026, month, 1, 12, 0, 0, 0, loc).ZoneBounds()
 		from, to := change.Unix()-3*daySeconds, change.Unix()+3*daySeconds
-		opts := Options{Location: loc, Or: rapid.Bool().Draw(rt, "or")}
+		opts := Options{Location: loc, DayMatchOr: rapid.Bool().Draw(rt, "or")}
 		opts.Except = change.AddDate(0, 0, rapid.IntRange(-5, 5).Draw(rt, "day off")).Format(time.DateOnly)
 		opts.Every = rapid.SampledFrom([]string{"", "2 days from 2026-01-01"}).Draw(rt, "every")
 		entries := rapid.SliceOfN(rapid.Custom(genNightlyFields), 2, 20).Draw(rt, "entries")
@@ -50,8 +50,8 @@ func TestListHasMergedStartsOfItsEntries(t *testing.T) {
 		f := entries[0]
 		list := CompileCached(&model.Schedule{
 			Sec: f.Sec, Min: f.Min, Hour: f.Hour, Dom: f.Dom, Mon: f.Mon, Dow: f.Dow, Year: f.Year,
-			Timezone: loc.String(), MatchAny: opts.Or, Every: opts.Every, Except: opts.Except,
-			More: strings.Join(exprs[1:], "\n"),
+			Timezone: loc.String(), MatchEitherDay: opts.DayMatchOr, Every: opts.Every, Except: opts.Except,
+			ExtraEntries: strings.Join(exprs[1:], "\n"),
 		})
 
 		if got := startsBetween(list, from, to); !slices.Equal(got, want) {
@@ -76,7 +76,7 @@ func TestListExplainsAllEntries(t *testing.T) {
 		t.Errorf("description = %q, want %q", got, want)
 	}
 	want := []SkippedDay{{"2026-12-25", "holidays"}, {"2026-12-27", "holidays"}}
-	if got := list.Explain(mustParseTime(t, "2026-12-24T00:00:00Z"), 1).Off; !slices.Equal(got, want) {
+	if got := list.Explain(mustParseTime(t, "2026-12-24T00:00:00Z"), 1).SkippedDays; !slices.Equal(got, want) {
 		t.Errorf("days off = %v, want %v", got, want)
 	}
 }

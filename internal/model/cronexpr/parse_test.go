@@ -20,8 +20,8 @@ func TestParse(t *testing.T) {
 		{"30 0 2 * * *", Options{}, Fields{"30", "0", "2", "*", "*", "*", "*"}},
 		{"0 0 0 1 1 * 2027", Options{}, Fields{"0", "0", "0", "1", "1", "*", "2027"}},
 		{"\t0 \t 2  * *\t* \n", Options{}, Fields{"0", "0", "2", "*", "*", "*", "*"}},
-		{"0 0 13 * 5", Options{Or: true}, Fields{"0", "0", "0", "13", "*", "5", "*"}},
-		{"0 0 13 * 5", Options{And: true}, Fields{"0", "0", "0", "13", "*", "5", "*"}},
+		{"0 0 13 * 5", Options{DayMatchOr: true}, Fields{"0", "0", "0", "13", "*", "5", "*"}},
+		{"0 0 13 * 5", Options{DayMatchAnd: true}, Fields{"0", "0", "0", "13", "*", "5", "*"}},
 		{"0 0 */2 * 1", Options{}, Fields{"0", "0", "0", "*/2", "*", "1", "*"}},
 		{"0 0 13 * ?", Options{}, Fields{"0", "0", "0", "13", "*", "?", "*"}},
 		{"0 0 0 13 * 5 *", Options{}, Fields{"0", "0", "0", "13", "*", "5", "*"}},
@@ -90,8 +90,8 @@ func TestDayMatch(t *testing.T) {
 		warnings int
 	}{
 		{Options{}, "2026-03-13", 1},
-		{Options{And: true}, "2026-03-13", 0},
-		{Options{Or: true}, "2026-03-06", 0},
+		{Options{DayMatchAnd: true}, "2026-03-13", 0},
+		{Options{DayMatchOr: true}, "2026-03-06", 0},
 	} {
 		s, err := Compile(f, c.opts)
 		if err != nil {
@@ -102,7 +102,7 @@ func TestDayMatch(t *testing.T) {
 			t.Errorf("%+v: next %s, warnings %q; want %s and %d", c.opts, got, s.Warnings(), c.next, c.warnings)
 		}
 	}
-	star := mustCompile(t, "0 0 0 */2 * 5 *", Options{Or: true})
+	star := mustCompile(t, "0 0 0 */2 * 5 *", Options{DayMatchOr: true})
 	if next, _ := star.Next(after); next.Format(time.DateOnly) != "2026-03-13" {
 		t.Errorf("next = %v, want 2026-03-13: a day field starting with * is ANDed (Vixie's rule)", next)
 	}

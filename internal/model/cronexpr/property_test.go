@@ -182,7 +182,7 @@ func genUnixTime(t *rapid.T, name string) int64 {
 func TestCompileMatchesGronx(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d, or := genSchedule(t), rapid.Bool().Draw(t, "or")
-		s, err := Compile(d.fields, Options{Or: or})
+		s, err := Compile(d.fields, Options{DayMatchOr: or})
 		if err != nil {
 			t.Fatalf("%+v: %v", d.fields, err)
 		}
@@ -233,7 +233,7 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := Compile(d.fields, Options{Location: loc, Or: or})
+		s, err := Compile(d.fields, Options{Location: loc, DayMatchOr: or})
 		if err != nil {
 			t.Fatalf("%+v: %v", d.fields, err)
 		}
@@ -276,7 +276,7 @@ func TestNextMatchesGronx(t *testing.T) {
 	}
 	start := time.Date(2026, 11, 23, 5, 0, 0, 0, time.UTC)
 	for _, expr := range exprs {
-		_, s, err := Parse(expr, Options{Or: true})
+		_, s, err := Parse(expr, Options{DayMatchOr: true})
 		if err != nil {
 			t.Fatalf("%q: %v", expr, err)
 		}

@@ -12,7 +12,7 @@ import (
 type View interface {
 	Definition(model.Digest) (*model.Job, bool)
 	FindRuns(model.RunFilter, func(*model.Run, *model.Target) bool)
-	Outcomes(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
+	TargetStates(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
 }
 
 // OfRun compares a run with its job's previous full run. The names are sorted.
@@ -20,7 +20,7 @@ func OfRun(v View, run *model.Run) (left, joined []string) {
 	if !isFull(v, run) {
 		return nil, nil
 	}
-	filter := model.RunFilter{Job: run.Job, Before: run.Num}
+	filter := model.RunFilter{Job: run.Job, BeforeNum: run.Num}
 	v.FindRuns(filter, func(older *model.Run, _ *model.Target) bool {
 		if !isFull(v, older) {
 			return true
@@ -87,7 +87,7 @@ func compareRuns(v View, older, newer *model.Run) (left, joined []string) {
 	var buckets [256]uint64
 	addHashes := func(r *model.Run) (bucketOf []uint8) {
 		bucketOf = make([]uint8, r.Counts.Total())
-		v.Outcomes(r.Num, func(target uint32, machine string, state model.TargetState) bool {
+		v.TargetStates(r.Num, func(target uint32, machine string, state model.TargetState) bool {
 			hash := maphash.String(hashSeed, machine)
 			bucketOf[target] = uint8(hash)
 			if state != model.Unmatched {
@@ -99,7 +99,7 @@ func compareRuns(v View, older, newer *model.Run) (left, joined []string) {
 	}
 	readStates := func(r *model.Run, bucketOf []uint8) map[string]model.TargetState {
 		states := map[string]model.TargetState{}
-		v.Outcomes(r.Num, func(target uint32, machine string, state model.TargetState) bool {
+		v.TargetStates(r.Num, func(target uint32, machine string, state model.TargetState) bool {
 			if buckets[bucketOf[target]] != 0 {
 				states[machine] = state
 			}

@@ -30,11 +30,12 @@ func Differing(a, b []byte) []string {
 	return keys
 }
 
-// OfJob returns the keys that differ between two definitions of a job, each given as written and as encoded. It prefers
-// the keys that the user edited. If there are none, the job changed indirectly, for example through a default.
+// DifferingInJob returns the keys that differ between two definitions of a job, each given as written and as encoded.
+// It prefers the keys that the user edited. If there are none, the job changed indirectly, for example through a
+// default.
 //
 // The state machine uses it while it applies commands, so a change of its results needs new rules (see package fsm).
-func OfJob(oldWritten, newWritten, oldEncoded, newEncoded []byte) []string {
+func DifferingInJob(oldWritten, newWritten, oldEncoded, newEncoded []byte) []string {
 	if keys := Differing(oldWritten, newWritten); len(keys) > 0 {
 		return keys
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestDiffNamesSettingThatAnOlderVersionIgnored(t *testing.T) {
-	before := model.Settings{Written: []byte(`{"public_url": "https://example.org", "debug": false}`)}
+	before := model.Settings{AsWritten: []byte(`{"public_url": "https://example.org", "debug": false}`)}
 	after := before
 	after.PublicURL = "https://example.org"
 

@@ -20,13 +20,13 @@ func MaskJob(job *model.Job, maskURL func(address string) string) *model.Job {
 			masked.Env[name] = Mask
 		}
 	}
-	masked.Written = maskWrittenEnv(job)
+	masked.AsWritten = maskWrittenEnv(job)
 	if job.OneOff {
 		masked.Command = Mask
 	}
 	if maskURL != nil && job.HeartbeatURL != "" {
 		masked.HeartbeatURL = maskURL(job.HeartbeatURL)
-		masked.Written = MaskHeartbeatURL(masked.Written, maskURL)
+		masked.AsWritten = MaskHeartbeatURL(masked.AsWritten, maskURL)
 	}
 	return &masked
 }
@@ -36,7 +36,7 @@ var envKeyPattern = regexp.MustCompile(`(?i)env|^vars$`)
 
 // maskWrittenEnv keeps the order of the keys, because the job's page shows them as they were written.
 func maskWrittenEnv(job *model.Job) json.RawMessage {
-	return replaceValues(job.Written, func(key string, value jsontext.Value) jsontext.Value {
+	return replaceValues(job.AsWritten, func(key string, value jsontext.Value) jsontext.Value {
 		switch {
 		case !envKeyPattern.MatchString(key):
 			return value

@@ -16,8 +16,8 @@ func TestMaskJobKeepsOrderNamesAndDefaults(t *testing.T) {
 		`{"a":1,"env":{"A":"x`:                                   ``,
 		`{"a":1,,"env":{"A":"x"}}`:                               ``,
 	} {
-		job := &model.Job{Written: []byte(written), Parameters: map[string]string{"SIZE": ""}}
-		if got := MaskJob(job, nil).Written; string(got) != want || string(job.Written) != written {
+		job := &model.Job{AsWritten: []byte(written), Parameters: map[string]string{"SIZE": ""}}
+		if got := MaskJob(job, nil).AsWritten; string(got) != want || string(job.AsWritten) != written {
 			t.Errorf("%s becomes %s, want %s", written, got, want)
 		}
 	}

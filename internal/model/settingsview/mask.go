@@ -20,7 +20,7 @@ func Masked(s *model.Settings) map[string]any {
 
 func writtenValues(s *model.Settings) map[string]any {
 	var values map[string]any
-	if json.Unmarshal(s.Written, &values) != nil || values == nil {
+	if json.Unmarshal(s.AsWritten, &values) != nil || values == nil {
 		return map[string]any{}
 	}
 	return values

@@ -62,26 +62,26 @@ const (
 
 // Metadata describes a backup. Times are in Unix milliseconds.
 type Metadata struct {
-	Cluster string `cbor:"1,keyasint" json:"cluster"`           // the cluster's UUID
-	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // advances with each restore or recovery
-	Index   uint64 `cbor:"3,keyasint" json:"index"`             // last Raft index in the snapshot
-	Term    uint64 `cbor:"4,keyasint" json:"term"`              // Raft term at the time of the backup
-	Created int64  `cbor:"5,keyasint" json:"created_ms"`        // time of the backup, by the saving node's clock
-	Node    string `cbor:"6,keyasint,omitempty" json:"node"`    // name of the saving node
-	Program string `cbor:"7,keyasint,omitempty" json:"program"` // Saltpeter version of the saving node
-	Jobs    int    `cbor:"8,keyasint" json:"jobs"`              // number of active jobs
-	Runs    int    `cbor:"9,keyasint" json:"runs"`
-	Targets int    `cbor:"10,keyasint" json:"targets"`
-	Output  bool   `cbor:"11,keyasint,omitempty" json:"with_output"`
+	Cluster        string `cbor:"1,keyasint" json:"cluster"`           // the cluster's UUID
+	Epoch          uint64 `cbor:"2,keyasint" json:"epoch"`             // advances with each restore or recovery
+	Index          uint64 `cbor:"3,keyasint" json:"index"`             // last Raft index in the snapshot
+	Term           uint64 `cbor:"4,keyasint" json:"term"`              // Raft term at the time of the backup
+	Created        int64  `cbor:"5,keyasint" json:"created_ms"`        // time of the backup, by the saving node's clock
+	Node           string `cbor:"6,keyasint,omitempty" json:"node"`    // name of the saving node
+	ProgramVersion string `cbor:"7,keyasint,omitempty" json:"program"` // Saltpeter version of the saving node
+	Jobs           int    `cbor:"8,keyasint" json:"jobs"`              // number of active jobs
+	Runs           int    `cbor:"9,keyasint" json:"runs"`
+	Targets        int    `cbor:"10,keyasint" json:"targets"`
+	WithOutput     bool   `cbor:"11,keyasint,omitempty" json:"with_output"`
 }
 
 // Totals summarizes the contents of a backup file.
 type Totals struct {
-	Parts  int    `cbor:"1,keyasint" json:"parts"`  // number of snapshot parts and output parts
-	Record uint64 `cbor:"2,keyasint" json:"record"` // size of the snapshot in bytes
-	Frames uint64 `cbor:"3,keyasint" json:"frames"` // number of output frames
-	Output uint64 `cbor:"4,keyasint" json:"output"` // size of the output in bytes
-	SHA256 string `cbor:"-" json:"sha256"`          // hex checksum of the file, excluding the checksum itself
+	Parts         int    `cbor:"1,keyasint" json:"parts"`  // number of snapshot parts and output parts
+	SnapshotBytes uint64 `cbor:"2,keyasint" json:"record"` // size of the snapshot in bytes
+	Frames        uint64 `cbor:"3,keyasint" json:"frames"` // number of output frames
+	OutputBytes   uint64 `cbor:"4,keyasint" json:"output"` // size of the output in bytes
+	SHA256        string `cbor:"-" json:"sha256"`          // hex checksum of the file, excluding the checksum itself
 }
 
 // Frame is a numbered chunk of a command's output on one machine. If Skip is true, the frame has no data. It then marks

@@ -15,17 +15,17 @@ import (
 var update = flag.Bool("update", false, "write testdata")
 
 var exampleMetadata = Metadata{
-	Cluster: "c1",
-	Epoch:   2,
-	Index:   7,
-	Term:    3,
-	Created: 1_790_000_000_000,
-	Node:    "sp-1",
-	Program: "1.0",
-	Jobs:    2,
-	Runs:    3,
-	Targets: 4,
-	Output:  true,
+	Cluster:        "c1",
+	Epoch:          2,
+	Index:          7,
+	Term:           3,
+	Created:        1_790_000_000_000,
+	Node:           "sp-1",
+	ProgramVersion: "1.0",
+	Jobs:           2,
+	Runs:           3,
+	Targets:        4,
+	WithOutput:     true,
 }
 
 func newSampleBackup(t testing.TB) []byte {
@@ -73,7 +73,8 @@ func TestRoundTrip(t *testing.T) {
 		t.Fatalf("read %d snapshot bytes and %d frames, want the written snapshot and 6 frames",
 			len(snapshot), len(frames))
 	}
-	if totals.Frames != 6 || totals.Output != 200_000 || totals.Record != 300_000 || len(totals.SHA256) != 64 {
+	if totals.Frames != 6 || totals.OutputBytes != 200_000 || totals.SnapshotBytes != 300_000 ||
+		len(totals.SHA256) != 64 {
 		t.Fatalf("totals = %+v, want 6 frames, 200,000 output and 300,000 record bytes, a SHA-256", totals)
 	}
 }
@@ -156,7 +157,7 @@ func TestReadOldFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	about, totals, err := Read(bytes.NewReader(b), nil)
-	if err != nil || about != exampleMetadata || totals.Frames != 1 || totals.Record != 6 {
+	if err != nil || about != exampleMetadata || totals.Frames != 1 || totals.SnapshotBytes != 6 {
 		t.Fatal(about, totals, err)
 	}
 }

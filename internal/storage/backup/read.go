@@ -107,7 +107,7 @@ func (r *reader) readParts(visit func(PartKind, []byte) error) (Totals, error) {
 func (t *Totals) addPart(kind PartKind, body []byte) error {
 	switch kind {
 	case KindSnapshot:
-		t.Record += uint64(len(body)) // Record is the size of the snapshot
+		t.SnapshotBytes += uint64(len(body)) // Record is the size of the snapshot
 	case KindOutput:
 		frames, err := DecodeFrames(body)
 		if err != nil {
@@ -115,7 +115,7 @@ func (t *Totals) addPart(kind PartKind, body []byte) error {
 		}
 		t.Frames += uint64(len(frames))
 		for i := range frames {
-			t.Output += uint64(len(frames[i].Data))
+			t.OutputBytes += uint64(len(frames[i].Data))
 		}
 	default:
 		return fmt.Errorf("%w: a part of kind %d", ErrDamaged, kind)

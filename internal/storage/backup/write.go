@@ -77,7 +77,7 @@ func (w *Writer) WriteFrame(f Frame) error {
 	w.frames = append(w.frames, f)
 	w.frameBytes += len(f.Data) + frameOverhead
 	w.totals.Frames++
-	w.totals.Output += uint64(len(f.Data))
+	w.totals.OutputBytes += uint64(len(f.Data))
 	if w.frameBytes >= PartSize {
 		w.flushFrames()
 	}
@@ -109,7 +109,7 @@ func (w *Writer) Close() (Totals, error) {
 func (w *Writer) flushSnapshot() {
 	if len(w.snapshotBuf) > 0 {
 		w.writePart(KindSnapshot, w.snapshotBuf)
-		w.totals.Record += uint64(len(w.snapshotBuf)) // Record is the size of the snapshot
+		w.totals.SnapshotBytes += uint64(len(w.snapshotBuf)) // Record is the size of the snapshot
 		w.snapshotBuf = w.snapshotBuf[:0]
 	}
 }

@@ -46,7 +46,7 @@ func BenchmarkAppend(b *testing.B) {
 						must(b, s.DropRun(run))
 					}
 					m := s.Manifest()
-					must(b, s.Compact(1, m.Segments[len(m.Segments)-1].No))
+					must(b, s.Compact(1, m.Segments[len(m.Segments)-1].FirstNo))
 					must(b, s.DeleteObsoleteSegments(s.Manifest()))
 				}
 			}

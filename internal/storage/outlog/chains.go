@@ -37,7 +37,7 @@ func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) 
 
 	start, ok := slices.BinarySearch(c.offsets, uint32(off))
 	if !ok {
-		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
+		return nil, &CorruptError{Segment: v.info.FirstNo, Offset: off, Err: errFormat}
 	}
 	var offsets []uint32
 	for pos := c.next[start]; pos != noNextFrame && len(offsets) < limit; pos = c.next[pos] {

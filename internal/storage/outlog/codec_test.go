@@ -115,29 +115,31 @@ func FuzzDecodeSummary(f *testing.F) {
 func TestManifestValidate(t *testing.T) {
 	validManifest := func() Manifest {
 		return Manifest{Version: 1, Segments: []SegmentInfo{
-			{No: 1, Last: 3, Gen: 1, Bytes: 100},
-			{No: 4, Last: 4, Unknown: true},
-			{No: 5, Last: 6, Gen: 1},
-			{No: 7, Last: 7, Bytes: 8},
+			{FirstNo: 1, LastNo: 3, Gen: 1, Bytes: 100},
+			{FirstNo: 4, LastNo: 4, ContentUnknown: true},
+			{FirstNo: 5, LastNo: 6, Gen: 1},
+			{FirstNo: 7, LastNo: 7, Bytes: 8},
 		}}
 	}
 	must(t, validManifest().Validate())
 	for name, corrupt := range map[string]func(*Manifest){
-		"version":          func(m *Manifest) { m.Version = 2 },
-		"no segment":       func(m *Manifest) { m.Segments = nil },
-		"number 0":         func(m *Manifest) { m.Segments[0].No = 0 },
-		"overlap":          func(m *Manifest) { m.Segments[1].No = 3 },
-		"backwards":        func(m *Manifest) { m.Segments[0].Last = 0 },
-		"number too large": func(m *Manifest) { m.Segments[3].No, m.Segments[3].Last = math.MaxUint32, math.MaxUint32 },
+		"version":    func(m *Manifest) { m.Version = 2 },
+		"no segment": func(m *Manifest) { m.Segments = nil },
+		"number 0":   func(m *Manifest) { m.Segments[0].FirstNo = 0 },
+		"overlap":    func(m *Manifest) { m.Segments[1].FirstNo = 3 },
+		"backwards":  func(m *Manifest) { m.Segments[0].LastNo = 0 },
+		"number too large": func(m *Manifest) {
+			m.Segments[3].FirstNo, m.Segments[3].LastNo = math.MaxUint32, math.MaxUint32
+		},
 		"too short":        func(m *Manifest) { m.Segments[0].Bytes = 7 },
 		"negative":         func(m *Manifest) { m.Segments[0].Bytes = -1 },
 		"too long":         func(m *Manifest) { m.Segments[0].Bytes = 1 << 33 },
-		"hole too long":    func(m *Manifest) { m.Segments[0].Hole = 101 },
+		"hole too long":    func(m *Manifest) { m.Segments[0].MissingPrefixBytes = 101 },
 		"unknown and long": func(m *Manifest) { m.Segments[1].Bytes = 10 },
 		"empty with a sum": func(m *Manifest) { m.Segments[2].CRC = 1 },
 		"head empty":       func(m *Manifest) { m.Segments[3].Bytes = 0 },
-		"head unknown":     func(m *Manifest) { m.Segments[3].Bytes, m.Segments[3].Unknown = 0, true },
-		"head of several":  func(m *Manifest) { m.Segments[3].Last = 9 },
+		"head unknown":     func(m *Manifest) { m.Segments[3].Bytes, m.Segments[3].ContentUnknown = 0, true },
+		"head of several":  func(m *Manifest) { m.Segments[3].LastNo = 9 },
 	} {
 		m := validManifest()
 		corrupt(&m)

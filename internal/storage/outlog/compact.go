@@ -7,10 +7,10 @@ import (
 
 // Compaction replaces a range of sealed segments (all but the newest) with one new segment that holds only the frames
 // that are still needed. Every node runs the same compaction from the Raft log, and gets the same bytes. A node that
-// can't read the sources marks the merged segment as Unknown: its size and checksum are unknown until a peer supplies
-// the file.
+// can't read the sources marks the merged segment as ContentUnknown: its size and checksum are unknown until a peer
+// supplies the file.
 //
-// A segment covers the segment numbers from No to Last. The two differ only after a merge.
+// A segment covers the segment numbers from FirstNo to LastNo. The two differ only after a merge.
 
 // Compact merges the sealed segments numbered firstNo to lastNo into one segment, and leaves out deleted output.
 //
@@ -34,7 +34,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 	merged := newMergedSegment(sources)
 	if !hasAllSegments {
 		// This node has yet to fetch some segments, so it can't build the merged one. It will fetch that too.
-		merged.Unknown = true
+		merged.ContentUnknown = true
 		s.replaceSegments(sources, merged, nil) // no data was copied, so there are no relocations
 		return nil
 	}
@@ -44,7 +44,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 	// Note the earlier segments that still hold deleted frames. The markers that deleted those frames must be kept.
 	// Reading s.segs needs no lock here, because only this goroutine replaces the list.
 	for _, seg := range s.segs[:start] {
-		hasDeletedFrames := seg.dataBytes > c.index.liveBytes[uint32(seg.No)]
+		hasDeletedFrames := seg.dataBytes > c.index.liveBytes[uint32(seg.FirstNo)]
 		if hasDeletedFrames {
 			c.earlierDead = append(c.earlierDead, seg.segmentStats)
 		}
@@ -63,7 +63,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 // newMergedSegment returns an empty segment to merge the given segments into. It spans their whole range of segment
 // numbers, and has a higher Gen (compaction count) than any of them.
 func newMergedSegment(sources []*segment) *segment {
-	info := SegmentInfo{No: sources[0].No, Last: sources[len(sources)-1].Last}
+	info := SegmentInfo{FirstNo: sources[0].FirstNo, LastNo: sources[len(sources)-1].LastNo}
 	for _, seg := range sources {
 		info.Gen = max(info.Gen, seg.Gen+1)
 	}
@@ -78,7 +78,7 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 		return storeErr
 	}
 	if removeErr := s.files.remove(merged.fileName()); removeErr != nil {
-		return s.markSegmentFailed("remove", merged.No, removeErr)
+		return s.markSegmentFailed("remove", merged.FirstNo, removeErr)
 	}
 
 	s.mu.Lock()
@@ -86,7 +86,9 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 
 	// If a source is absent or corrupt, fetch the merged segment from a peer instead of building it.
 	if s.opts.PeersHaveCopies && IsDamage(err) {
-		missing := newSegment(SegmentInfo{No: merged.No, Last: merged.Last, Gen: merged.Gen, Unknown: true})
+		missing := newSegment(SegmentInfo{
+			FirstNo: merged.FirstNo, LastNo: merged.LastNo, Gen: merged.Gen, ContentUnknown: true,
+		})
 		s.discardIndex()
 		s.replaceSegmentsLocked(sources, missing, nil) // no relocations
 		return nil
@@ -94,7 +96,7 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 
 	// Otherwise keep the sources unchanged, and remember the error.
 	for _, seg := range sources {
-		seg.compactErr = s.noteReadError(seg.No, err)
+		seg.compactErr = s.noteReadError(seg.FirstNo, err)
 	}
 	return nil
 }
@@ -130,10 +132,10 @@ func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, reloc
 		return
 	}
 	for _, seg := range sources {
-		delete(s.index.liveBytes, uint32(seg.No))
+		delete(s.index.liveBytes, uint32(seg.FirstNo))
 	}
-	s.index.liveBytes[uint32(merged.No)] = merged.dataBytes
+	s.index.liveBytes[uint32(merged.FirstNo)] = merged.dataBytes
 	for k, reloc := range relocations {
-		s.index.replaceExtents(k, uint32(merged.No), uint32(merged.Last), reloc.extents)
+		s.index.replaceExtents(k, uint32(merged.FirstNo), uint32(merged.LastNo), reloc.extents)
 	}
 }

@@ -6,7 +6,8 @@ package outlog
 //   - Deletion markers, which record that earlier frames were deleted. A marker can be freed only when those frames are
 //     gone from the disk. That is certain if all earlier segments are clean, which means that they have no dead frames.
 //
-// A segment covers the segment numbers from No to Last. The two differ if compaction has merged several segments.
+// A segment covers the segment numbers from FirstNo to LastNo. The two differ if compaction has merged several
+// segments.
 
 // NextCompaction returns the next range of segments to pass to Compact. It picks segments that are at least half
 // deleted data, or that are small enough to merge. ok is false if there is nothing to compact.
@@ -27,7 +28,7 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 			return firstNo, lastNo, true
 		}
 		if count := s.countMergeableSegments(sealed[i:]); count > 1 {
-			return seg.No, sealed[i+count-1].Last, true
+			return seg.FirstNo, sealed[i+count-1].LastNo, true
 		}
 		if s.deadBytes(seg) != 0 {
 			earlierSegmentsClean = false
@@ -61,7 +62,7 @@ func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	if oldest == nil || markerBytes <= s.opts.SegmentBytes {
 		return 0, 0, false
 	}
-	return oldest.No, oldest.Last, true
+	return oldest.FirstNo, oldest.LastNo, true
 }
 
 // widenCompactionRange returns a range of segment numbers to compact. The range holds sealed[i] and any neighbors that
@@ -74,7 +75,7 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 	for first > 0 && sealed[first-1].isEmpty() {
 		first--
 	}
-	return sealed[first].No, sealed[last].Last
+	return sealed[first].FirstNo, sealed[last].LastNo
 }
 
 // countReclaimableSegments returns how many segments at the start of the list are worth compacting together. Compaction
@@ -106,7 +107,7 @@ func (s *Store) countReclaimableSegments(sealed []*segment, earlierSegmentsClean
 func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
-		keptBytes += s.index.liveBytes[uint32(seg.No)] + seg.markerBytes
+		keptBytes += s.index.liveBytes[uint32(seg.FirstNo)] + seg.markerBytes
 		readBytes += seg.Bytes
 		// The result must fit into half a segment. Reading is limited too, because it blocks appends.
 		tooLarge := keptBytes*2 > s.opts.SegmentBytes || readBytes > s.opts.SegmentBytes
@@ -125,7 +126,7 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 
 // isFullyReclaimable reports whether compaction can discard the whole segment without reading it.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
-	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
+	return idx.liveBytes[uint32(seg.FirstNo)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
 }
 
 // reclaimableBytes returns how many bytes a compaction of seg would free.
@@ -139,5 +140,5 @@ func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 
 // deadBytes returns how many bytes of the segment are no longer in use. They hold output that was deleted, or replaced
 // by a merged copy.
 func (s *Store) deadBytes(seg *segment) int64 {
-	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
+	return seg.dataBytes - s.index.liveBytes[uint32(seg.FirstNo)]
 }

@@ -69,7 +69,7 @@ func (c *compactor) copySegment(seg *segment) error {
 		if r.isDeletionMarker() {
 			keep = c.mustKeepDeletionMarker(r.key.Run)
 		} else {
-			keep = c.recordNewLocationIfLive(&r, uint32(seg.No), off)
+			keep = c.recordNewLocationIfLive(&r, uint32(seg.FirstNo), off)
 		}
 		if !keep {
 			continue
@@ -101,7 +101,7 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 		c.relocations[r.key] = reloc
 	}
 
-	outSeg := uint32(c.out.No)
+	outSeg := uint32(c.out.FirstNo)
 	outOff := max(c.out.Bytes, magicLen) // the magic string is written together with the first frame
 
 	// Add the frame to the key's last extent if possible, or else begin a new extent.
@@ -144,7 +144,7 @@ func (c *compactor) writeRecord(r *record, raw []byte) error {
 		}
 	}
 	if c.out.Bytes+int64(r.size) > maxSegmentBytes {
-		return fmt.Errorf("compact segment %d: %w", c.out.No, ErrTooLarge)
+		return fmt.Errorf("compact segment %d: %w", c.out.FirstNo, ErrTooLarge)
 	}
 	c.out.countRecord(r)
 	return c.appendBytes(raw)
@@ -168,12 +168,12 @@ func (c *compactor) flush() error {
 	if c.outFile == nil {
 		h, err := c.store.files.acquire(c.out.fileName(), createOrTruncate)
 		if err != nil {
-			return c.store.markSegmentFailed("create", c.out.No, err)
+			return c.store.markSegmentFailed("create", c.out.FirstNo, err)
 		}
 		c.outFile = h
 	}
 	if _, err := c.outFile.WriteAt(c.buf, c.out.flushed); err != nil {
-		return c.store.markSegmentFailed("write", c.out.No, err)
+		return c.store.markSegmentFailed("write", c.out.FirstNo, err)
 	}
 	c.out.flushed += int64(len(c.buf))
 	c.buf = c.buf[:0]

@@ -30,13 +30,13 @@ func (s *Store) SegmentNumbers() (numbers []uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, seg := range s.segs {
-		numbers = append(numbers, seg.No)
+		numbers = append(numbers, seg.FirstNo)
 	}
 	return numbers
 }
 
-// VerifySuspects calls Verify for each segment in which a read has met damage since the last call.
-func (s *Store) VerifySuspects() (err error) {
+// VerifyAfterReadErrors calls Verify for each segment in which a read has met damage since the last call.
+func (s *Store) VerifyAfterReadErrors() (err error) {
 	for segNo := range s.suspects.Range {
 		s.suspects.Delete(segNo)
 		err = errors.Join(err, s.Verify(segNo.(uint64)))
@@ -54,7 +54,7 @@ func (s *Store) noteReadError(segNo uint64, err error) error {
 
 // markDamaged makes the hole cover the whole segment.
 func (seg *segment) markDamaged() {
-	seg.Hole, seg.HoleCRC = seg.Bytes, seg.CRC
+	seg.MissingPrefixBytes, seg.MissingPrefixCRC = seg.Bytes, seg.CRC
 	seg.damaged, seg.synced = true, false
 }
 

@@ -48,7 +48,7 @@ func TestFailedReadLeadsToRepair(t *testing.T) {
 			damaged, _ := readCrashFile(t, disk, path)
 
 			assertErrorIs(t, s.Frames(Key{1, 1}, 0, func(Frame) bool { return true }), ErrCorrupt)
-			assertErrorIs(t, s.VerifySuspects(), ErrMismatch)
+			assertErrorIs(t, s.VerifyAfterReadErrors(), ErrMismatch)
 
 			assertRepair(t, s, peer, want)
 			if kept, _ := readCrashFile(t, disk, path+damagedSuffix); kept != damaged {
@@ -61,7 +61,7 @@ func TestFailedReadLeadsToRepair(t *testing.T) {
 func TestIntactSuspectIsKept(t *testing.T) {
 	_, s, _, want := newTwinStores(t)
 	assertErrorIs(t, s.noteReadError(1, ErrCorrupt), ErrCorrupt)
-	must(t, s.VerifySuspects())
+	must(t, s.VerifyAfterReadErrors())
 	want.assertMatches(t, s)
 }
 

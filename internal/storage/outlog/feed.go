@@ -117,7 +117,7 @@ func (s *Store) trimOldestSegments(maxBytes int64) error {
 	}
 	s.retireOldestSegments(count)
 	if s.complete { // the index is valid only while this node has every segment
-		s.index.dropExtentsBeforeSegment(feedKey, uint32(s.segs[0].No))
+		s.index.dropExtentsBeforeSegment(feedKey, uint32(s.segs[0].FirstNo))
 	}
 	s.mu.Unlock()
 

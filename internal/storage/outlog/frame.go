@@ -15,7 +15,7 @@ type FrameKind byte
 const (
 	// Data is the kind of a frame that contains output.
 	Data FrameKind = 1
-	// Skip is the kind of a frame that marks a gap in the output. Frame.Skipped is the number of omitted bytes.
+	// Skip is the kind of a frame that marks a gap in the output. Frame.SkippedBytes is the number of omitted bytes.
 	Skip FrameKind = 2
 
 	// kindDropKey is the kind of a frame that deletes all earlier frames with the same key.

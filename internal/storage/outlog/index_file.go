@@ -54,14 +54,14 @@ func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
 func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync bool) error {
 	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), createOrTruncate)
 	if err != nil {
-		return s.markSegmentFailed("create index of", info.No, err)
+		return s.markSegmentFailed("create index of", info.FirstNo, err)
 	}
 	_, err = f.WriteAt(encodeSummary(info, summary), 0)
 	if err == nil && sync {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return s.markSegmentFailed("write index of", info.No, err)
+		return s.markSegmentFailed("write index of", info.FirstNo, err)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync b
 func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
 	b := make([]byte, 0, 64+16*len(summary.items)) // the capacity is an estimate
 	b = append(b, indexFileMagic...)
-	b = appendUvarints(b, info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC))
+	b = appendUvarints(b, info.FirstNo, info.LastNo, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC))
 	b = appendUvarints(b, summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.markerBytes))
 	b = appendUvarints(b, uint64(len(summary.items)))
 
@@ -99,7 +99,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 
 	// The file must describe exactly this segment.
 	d := varintDecoder{buf: b[len(indexFileMagic):end]}
-	for _, want := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
+	for _, want := range []uint64{info.FirstNo, info.LastNo, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
 		if d.uvarint() != want || d.failed {
 			return nil, false
 		}

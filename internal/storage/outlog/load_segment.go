@@ -10,7 +10,7 @@ import (
 // This file checks the segment files on disk against a manifest, when a store is opened or restored. A node that was
 // restored from another node's snapshot keeps appending to the newest segment, even before it has fetched that
 // segment's earlier bytes. Those absent bytes at the start of a file are called the hole.
-// SegmentInfo.Hole is their number, and SegmentInfo.HoleCRC is their CRC.
+// SegmentInfo.MissingPrefixBytes is their number, and SegmentInfo.MissingPrefixCRC is their CRC.
 
 // loadSegment checks a segment's file against its manifest entry. It returns the segment and a summary of its frames.
 // The summary is nil if the segment has to be fetched from a peer.
@@ -19,14 +19,14 @@ import (
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	seg := newSegment(info)
 	seg.flushed = seg.Bytes // none of its bytes are in the write buffer
-	if seg.Unknown {
+	if seg.ContentUnknown {
 		// The segment is the result of a compaction for which data was missing. Only a peer knows its size and CRC.
 		return seg, nil, nil
 	}
 	if !ownManifest {
 		// The other node's hole does not apply to this node.
-		seg.Hole = 0
-		seg.HoleCRC = 0
+		seg.MissingPrefixBytes = 0
+		seg.MissingPrefixCRC = 0
 	}
 	if seg.isEmpty() { // an empty segment has no file to check
 		return seg, &segmentSummary{segmentStats: newSegmentStats()}, nil
@@ -35,21 +35,21 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	// A file that matches the manifest is complete, even if the manifest lists a hole.
 	summary, err := s.recoverSegmentFile(seg, sealed)
 	if err == nil {
-		seg.Hole = 0
-		seg.HoleCRC = 0
+		seg.MissingPrefixBytes = 0
+		seg.MissingPrefixCRC = 0
 		seg.segmentStats = summary.segmentStats
 		seg.synced = sealed // a sealed segment is durable once it has been recovered
 		return seg, summary, nil
 	}
 	if !IsDamage(err) {
-		return nil, nil, fmt.Errorf("examine segment %d: %w", seg.No, err)
+		return nil, nil, fmt.Errorf("examine segment %d: %w", seg.FirstNo, err)
 	}
 
 	// If this node wrote the manifest, it should still have every byte that it had then.
-	if ownManifest && seg.Hole < seg.Bytes {
+	if ownManifest && seg.MissingPrefixBytes < seg.Bytes {
 		switch checkErr := s.verifyBytesAfterHole(seg); {
-		case checkErr == nil && seg.Hole == 0:
-			return nil, nil, fmt.Errorf("segment %d is intact, but has an unknown format: %w", seg.No, err)
+		case checkErr == nil && seg.MissingPrefixBytes == 0:
+			return nil, nil, fmt.Errorf("segment %d is intact, but has an unknown format: %w", seg.FirstNo, err)
 		case !IsDamage(checkErr):
 			return seg, nil, checkErr
 		}
@@ -58,8 +58,8 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	}
 
 	// Mark the whole segment as missing, to be fetched from a peer.
-	seg.Hole = seg.Bytes
-	seg.HoleCRC = seg.CRC
+	seg.MissingPrefixBytes = seg.Bytes
+	seg.MissingPrefixCRC = seg.CRC
 	if sealed {
 		return seg, nil, nil
 	}
@@ -114,13 +114,13 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 func (s *Store) verifyBytesAfterHole(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), openExisting)
 	if err != nil {
-		return fmt.Errorf("open segment %d: %w", seg.No, err)
+		return fmt.Errorf("open segment %d: %w", seg.FirstNo, err)
 	}
 	defer s.files.release(h)
 
 	// Continuing from the hole's CRC must give the CRC of the whole segment.
-	rest := io.NewSectionReader(h, seg.Hole, seg.Bytes-seg.Hole)
-	crc := seg.HoleCRC
+	rest := io.NewSectionReader(h, seg.MissingPrefixBytes, seg.Bytes-seg.MissingPrefixBytes)
+	crc := seg.MissingPrefixCRC
 	buf := make([]byte, readBufferSize)
 	for {
 		n, err := rest.Read(buf)
@@ -129,11 +129,11 @@ func (s *Store) verifyBytesAfterHole(seg *segment) error {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("read segment %d: %w", seg.No, err)
+			return fmt.Errorf("read segment %d: %w", seg.FirstNo, err)
 		}
 	}
 	if crc != seg.CRC {
-		return segmentMismatchError(seg.No, errChecksum)
+		return segmentMismatchError(seg.FirstNo, errChecksum)
 	}
 	return h.Truncate(seg.Bytes)
 }
@@ -143,7 +143,7 @@ func (s *Store) verifyBytesAfterHole(seg *segment) error {
 func (s *Store) createEmptySegmentFile(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
 	if err != nil {
-		return fmt.Errorf("create segment %d: %w", seg.No, err)
+		return fmt.Errorf("create segment %d: %w", seg.FirstNo, err)
 	}
 	s.files.release(h)
 	return nil

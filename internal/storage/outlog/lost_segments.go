@@ -34,7 +34,7 @@ func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	if err := s.flush(); err != nil {
 		return err
 	}
-	return s.startSegment(info.No + 1)
+	return s.startSegment(info.FirstNo + 1)
 }
 
 // replaceWithEmptySegment replaces the given segment file with an empty one, and discards any partial local copy. It
@@ -48,7 +48,7 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 		}
 		s.segs = slices.Clone(s.segs) // readers and Supply may still use the old list
 		// Gen normally counts compactions. Raising it tells the replacement apart from the lost segment.
-		s.segs[i] = newSegment(SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1})
+		s.segs[i] = newSegment(SegmentInfo{FirstNo: seg.FirstNo, LastNo: seg.LastNo, Gen: seg.Gen + 1})
 		s.retired = append(s.retired, seg)
 		s.dirDirty = true
 		s.discardIndex()
@@ -66,7 +66,8 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		return err
 	}
 
-	// Find the newest lost segment that is still in the feed. A segment covers the segment numbers No through Last.
+	// Find the newest lost segment that is still in the feed. A segment covers the segment numbers FirstNo through
+	// LastNo.
 	var lastLost uint64
 	for _, info := range lost {
 		if err := s.sealIfNewestSegment(info); err != nil {
@@ -74,7 +75,7 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		}
 		s.mu.RLock()
 		if s.segs.findSameGeneration(info) != nil {
-			lastLost = max(lastLost, info.Last)
+			lastLost = max(lastLost, info.LastNo)
 		}
 		s.mu.RUnlock()
 	}
@@ -82,7 +83,7 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 	// Drop that segment and all older ones, but always keep the newest segment.
 	s.mu.Lock()
 	count := 0
-	for count < len(s.segs)-1 && s.segs[count].Last <= lastLost {
+	for count < len(s.segs)-1 && s.segs[count].LastNo <= lastLost {
 		count++
 	}
 	if count > 0 {

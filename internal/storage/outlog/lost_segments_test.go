@@ -64,15 +64,15 @@ func TestDiscardLostSegmentsKeepsOthers(t *testing.T) {
 	for _, no := range []uint64{1, 3, 4} {
 		r, err := a.Segment(no)
 		must(t, err)
-		must(t, b.Supply(r.Info, &sequentialReader{r: r}))
+		must(t, b.ImportSegment(r.Info, &sequentialReader{r: r}))
 		must(t, r.Close())
 	}
 	lost := b.Missing()
-	if len(lost) != 1 || lost[0].No != 2 {
+	if len(lost) != 1 || lost[0].FirstNo != 2 {
 		t.Fatalf("lost segments = %+v, want only segment 2", lost)
 	}
 	for _, s := range []*Store{a, b} {
-		must(t, s.DiscardLostSegments([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
+		must(t, s.DiscardLostSegments([]SegmentInfo{{FirstNo: 77, LastNo: 77}, {FirstNo: 3, LastNo: 3, Gen: 9}}))
 		must(t, s.DiscardLostSegments(lost))
 	}
 	for _, k := range []Key{{1, 1}, {1, 2}} {

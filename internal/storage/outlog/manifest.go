@@ -20,21 +20,21 @@ type Manifest struct {
 }
 
 // SegmentInfo describes a segment, which is one file of a Store or Feed. Segments are numbered consecutively. Normally,
-// the No and Last fields both hold the segment's number. If compaction merged several segments into this one, the two
-// fields hold the first and last of the original numbers.
+// the FirstNo and LastNo fields both hold the segment's number. If compaction merged several segments into this one,
+// the two fields hold the first and last of the original numbers.
 type SegmentInfo struct {
-	No    uint64 `cbor:"1,keyasint"`
-	Last  uint64 `cbor:"2,keyasint"`
-	Gen   uint32 `cbor:"3,keyasint,omitempty"` // generation: the number of times compacted
-	Bytes int64  `cbor:"4,keyasint"`           // file size, or 0 for an empty segment without a file
-	CRC   uint32 `cbor:"5,keyasint"`           // CRC32C of the file's contents
-	// Hole is the number of bytes at the start of the segment that this node is missing, and HoleCRC is their CRC32C.
-	// The bytes after the hole were appended on this node.
-	Hole    int64  `cbor:"6,keyasint,omitempty"`
-	HoleCRC uint32 `cbor:"7,keyasint,omitempty"`
-	// Unknown means that a compaction created the segment, but this node lacked the data to build it. Bytes and CRC are
-	// not known until a peer supplies the segment.
-	Unknown bool `cbor:"8,keyasint,omitempty"`
+	FirstNo uint64 `cbor:"1,keyasint"`
+	LastNo  uint64 `cbor:"2,keyasint"`
+	Gen     uint32 `cbor:"3,keyasint,omitempty"` // generation: the number of times compacted
+	Bytes   int64  `cbor:"4,keyasint"`           // file size, or 0 for an empty segment without a file
+	CRC     uint32 `cbor:"5,keyasint"`           // CRC32C of the file's contents
+	// MissingPrefixBytes is the number of bytes at the start of the segment that this node is missing, and
+	// MissingPrefixCRC is their CRC32C. The bytes after the hole were appended on this node.
+	MissingPrefixBytes int64  `cbor:"6,keyasint,omitempty"`
+	MissingPrefixCRC   uint32 `cbor:"7,keyasint,omitempty"`
+	// ContentUnknown means that a compaction created the segment, but this node lacked the data to build it. Bytes and
+	// CRC are not known until a peer supplies the segment.
+	ContentUnknown bool `cbor:"8,keyasint,omitempty"`
 	// FirstSeq, LastSeq and Records describe the records in the segment. They are set only in a Feed.
 	FirstSeq uint64 `cbor:"9,keyasint,omitempty"`
 	LastSeq  uint64 `cbor:"10,keyasint,omitempty"`
@@ -45,18 +45,18 @@ type SegmentInfo struct {
 //
 // An empty segment has no file. It stays in the segment list because the list must be the same on all nodes, and a node
 // that is missing data can't tell which segments are empty.
-func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
+func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.ContentUnknown }
 
 // isMissing reports whether this node has yet to fetch all or part of the segment from a peer.
-func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }
+func (i SegmentInfo) isMissing() bool { return i.MissingPrefixBytes > 0 || i.ContentUnknown }
 
-func (i SegmentInfo) fileName() string      { return fmt.Sprintf("%010d.%04d.seg", i.No, i.Gen) }
-func (i SegmentInfo) indexFileName() string { return fmt.Sprintf("%010d.%04d.idx", i.No, i.Gen) }
+func (i SegmentInfo) fileName() string      { return fmt.Sprintf("%010d.%04d.seg", i.FirstNo, i.Gen) }
+func (i SegmentInfo) indexFileName() string { return fmt.Sprintf("%010d.%04d.idx", i.FirstNo, i.Gen) }
 
 // isSameGeneration reports whether i and other describe the same segment, compacted the same number of times. Their
 // lengths may differ.
 func (i SegmentInfo) isSameGeneration(other SegmentInfo) bool {
-	return i.No == other.No && i.Last == other.Last && i.Gen == other.Gen
+	return i.FirstNo == other.FirstNo && i.LastNo == other.LastNo && i.Gen == other.Gen
 }
 
 // Validate checks that m describes a valid Store or Feed. Its errors match ErrBadManifest.
@@ -71,32 +71,32 @@ func (m Manifest) Validate() error {
 	for i, info := range m.Segments {
 		isHead := i == len(m.Segments)-1
 		if err := info.validate(prevLast, isHead); err != nil {
-			return fmt.Errorf("%w: segment %d: %w", ErrBadManifest, info.No, err)
+			return fmt.Errorf("%w: segment %d: %w", ErrBadManifest, info.FirstNo, err)
 		}
-		prevLast = info.Last
+		prevLast = info.LastNo
 	}
 	return nil
 }
 
-// validate checks one segment of a manifest. prevLast is the Last field of the previous segment, and isHead is true for
-// the newest segment.
+// validate checks one segment of a manifest. prevLast is the LastNo field of the previous segment, and isHead is true
+// for the newest segment.
 func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
 	// The index can't store a segment number or a file offset above maxOffset. Every file begins with a header of
 	// magicLen bytes.
 	switch {
-	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:
-		return fmt.Errorf("numbers %d to %d after %d", i.No, i.Last, prevLast)
-	case i.Unknown && (isHead || i.Bytes != 0 || i.Hole != 0):
+	case i.FirstNo <= prevLast || i.LastNo < i.FirstNo || i.LastNo >= maxOffset:
+		return fmt.Errorf("numbers %d to %d after %d", i.FirstNo, i.LastNo, prevLast)
+	case i.ContentUnknown && (isHead || i.Bytes != 0 || i.MissingPrefixBytes != 0):
 		return fmt.Errorf("marked unknown, but is the head or has a length")
 	case i.isEmpty() && !isHead:
-		if i.CRC != 0 || i.Hole != 0 {
+		if i.CRC != 0 || i.MissingPrefixBytes != 0 {
 			return fmt.Errorf("empty, but with a checksum or a hole")
 		}
-	case !i.Unknown && (i.Bytes < magicLen || i.Bytes > maxOffset):
+	case !i.ContentUnknown && (i.Bytes < magicLen || i.Bytes > maxOffset):
 		return fmt.Errorf("length %d", i.Bytes)
-	case i.Hole < 0 || i.Hole > i.Bytes:
-		return fmt.Errorf("hole of %d in %d bytes", i.Hole, i.Bytes)
-	case isHead && i.Last != i.No:
+	case i.MissingPrefixBytes < 0 || i.MissingPrefixBytes > i.Bytes:
+		return fmt.Errorf("hole of %d in %d bytes", i.MissingPrefixBytes, i.Bytes)
+	case isHead && i.LastNo != i.FirstNo:
 		return fmt.Errorf("head was compacted")
 	}
 	return nil

@@ -182,7 +182,7 @@ func drawOp(t *rapid.T, m model, s *Store, allowDuplicate bool) writeOp {
 	case 3:
 		o.name = "compact"
 		segs := s.Manifest().Segments
-		head := segs[len(segs)-1].No
+		head := segs[len(segs)-1].FirstNo
 		o.from = rapid.Uint64Range(1, head).Draw(t, "from")
 		o.to = rapid.Uint64Range(o.from, head+1).Draw(t, "to")
 	case 4, 5, 6:
@@ -221,13 +221,13 @@ var testOpts = Options{SegmentBytes: 600, Origin: "a", MaxOpenFiles: 2}
 func segmentDigests(t fataler, s *Store) map[string]string {
 	sums := make(map[string]string)
 	for _, info := range s.Manifest().Segments {
-		r, err := s.Segment(info.No)
+		r, err := s.Segment(info.FirstNo)
 		must(t, err)
 		b, err := io.ReadAll(io.NewSectionReader(r, 0, 1<<30))
 		must(t, err)
 		must(t, r.Close())
 		if int64(len(b)) != info.Bytes {
-			t.Fatalf("segment %d has %d bytes, want %d", info.No, len(b), info.Bytes)
+			t.Fatalf("segment %d has %d bytes, want %d", info.FirstNo, len(b), info.Bytes)
 		}
 		sums[info.fileName()] = fmt.Sprintf("%x", sha256.Sum256(b))
 	}
@@ -390,7 +390,7 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 			want := b.Missing()[0]
 			_, err := b.ReadAt(Key{}, nil, 0)
 			assertErrorIs(t, err, ErrSegmentsMissing)
-			if want.Unknown {
+			if want.ContentUnknown {
 				unknown++
 			}
 			must(t, fetchSegment(a, b, want))
@@ -424,12 +424,12 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 
 // fetchSegment copies a missing segment from one store to another.
 func fetchSegment(from, to *Store, want SegmentInfo) error {
-	r, err := from.Segment(want.No)
+	r, err := from.Segment(want.FirstNo)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	return to.Supply(r.Info, io.NewSectionReader(r, 0, 1<<40))
+	return to.ImportSegment(r.Info, io.NewSectionReader(r, 0, 1<<40))
 }
 
 func segmentPath(info SegmentInfo) string { return filepath.Join(testDir, info.fileName()) }

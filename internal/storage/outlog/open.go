@@ -58,13 +58,13 @@ func (s *Store) Restore(m Manifest) error {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
 
-	// A segment is Unknown if the node that wrote m lacked the data to compact it. This node may have the result, and
-	// can then fill in the details.
+	// A segment is ContentUnknown if the node that wrote m lacked the data to compact it. This node may have the
+	// result, and can then fill in the details.
 	m.Segments = slices.Clone(m.Segments)
 	s.mu.RLock()
 	for i, info := range m.Segments {
 		seg := s.segs.findSameGeneration(info)
-		if info.Unknown && seg != nil && !seg.isMissing() {
+		if info.ContentUnknown && seg != nil && !seg.isMissing() {
 			m.Segments[i] = seg.SegmentInfo
 		}
 	}
@@ -96,7 +96,7 @@ func (s *Store) loadManifest(m Manifest) error {
 		case seg.isMissing():
 			idx = nil // the index would be incomplete
 		case idx != nil:
-			idx.addSummary(uint32(seg.No), summary)
+			idx.addSummary(uint32(seg.FirstNo), summary)
 		}
 	}
 	if err := s.removeUnusedFiles(segs); err != nil {
@@ -122,7 +122,7 @@ func (s *Store) removeUnusedFiles(segs segmentList) error {
 	for i, seg := range segs {
 		isNewest := i == len(segs)-1
 		hasAllBytes := !seg.isMissing() && !seg.isEmpty()
-		hasBytesAfterHole := seg.Hole < seg.Bytes
+		hasBytesAfterHole := seg.MissingPrefixBytes < seg.Bytes
 		keep[seg.fileName()] = isNewest || hasAllBytes || hasBytesAfterHole
 		keep[seg.indexFileName()] = !isNewest && !seg.isMissing()
 	}

@@ -58,7 +58,7 @@ func describeReads(s *Store, k Key, seq uint64, off int64, size int) string {
 // suffixMatcher matches lines that end with a string. Unlike substringMatcher, it detects wrong line boundaries.
 type suffixMatcher string
 
-func (e suffixMatcher) May(lines []byte) bool {
+func (e suffixMatcher) MayMatch(lines []byte) bool {
 	return bytes.Contains(lines, []byte(e+"\n")) || e.Match(lines)
 }
 func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []byte(e)) }
@@ -67,13 +67,15 @@ func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []
 func mustSearchSorted(t fataler, s *Store, lines LineMatcher, afterSegment func()) (found []string) {
 	t.Helper()
 	stats, err := s.Search(context.Background(), &SearchQuery{
-		Lines: lines,
-		Next:  func() bool { afterSegment(); return true },
-		Found: func(l MatchedLine) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) },
+		Lines:          lines,
+		ShouldContinue: func() bool { afterSegment(); return true },
+		OnMatch: func(l MatchedLine) {
+			found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text))
+		},
 	})
 	must(t, err)
-	if stats.Unread > 0 {
-		t.Fatalf("%d segments were not read", stats.Unread)
+	if stats.UnreadableSegments > 0 {
+		t.Fatalf("%d segments were not read", stats.UnreadableSegments)
 	}
 	slices.Sort(found)
 	return found

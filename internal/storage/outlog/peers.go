@@ -9,11 +9,11 @@ import (
 )
 
 // A Raft snapshot only lists the store's segments (files), so a node that receives one must fetch their contents from
-// its peers. The sending node calls Verify and Segment. The receiving node calls Missing and Supply. A missing segment
-// is in one of two states:
-//   - It has a hole. Its first Hole bytes are absent, and any later bytes were appended on this node.
-//   - It is Unknown. It is the result of a compaction that this node lacked the data for, so even its size is not
-//     known.
+// its peers. The sending node calls Verify and Segment. The receiving node calls Missing and ImportSegment. A missing
+// segment is in one of two states:
+//   - It has a hole. Its first MissingPrefixBytes bytes are absent, and any later bytes were appended on this node.
+//   - It is ContentUnknown. It is the result of a compaction that this node lacked the data for, so even its size is
+//     not known.
 //
 // Compaction rewrites segments, and may merge neighbors. Each rewrite starts a new generation of the segment, and only
 // copies of the same generation are interchangeable.
@@ -21,11 +21,11 @@ import (
 // SegmentStore is the interface through which nodes exchange segments. Store implements it.
 type SegmentStore interface {
 	Verify(segNo uint64) error
-	VerifySuspects() error
+	VerifyAfterReadErrors() error
 	Damaged() []string
 	Segment(segNo uint64) (*SegmentReader, error)
 	Missing() []SegmentInfo
-	Supply(info SegmentInfo, r io.Reader) error
+	ImportSegment(info SegmentInfo, r io.Reader) error
 	Complete() bool
 	Reindex() error
 }
@@ -49,7 +49,7 @@ func (r *SegmentReader) Close() error {
 	return nil
 }
 
-// Segment opens a segment in order to send it to a peer. segNo is the segment's SegmentInfo.No. The error wraps:
+// Segment opens a segment in order to send it to a peer. segNo is the segment's SegmentInfo.FirstNo. The error wraps:
 //   - ErrSegmentDropped if the store is a [Feed], and has dropped the segment to stay within its size limit.
 //   - ErrStale if compaction has merged the segment into an earlier one.
 //   - ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
@@ -74,14 +74,14 @@ func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 // segmentViewByNumber returns a view of the segment with the given number. If the segment is not available, the error
 // says why. The caller must hold s.mu.
 func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
-	// A segment covers the numbers from No to Last. The two differ if compaction has merged several segments.
-	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= segNo })
+	// A segment covers the numbers from FirstNo to LastNo. The two differ if compaction has merged several segments.
+	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].LastNo >= segNo })
 	switch {
 	case i == len(s.segs): // not created yet
 		return nil, ErrSegmentsMissing
-	case s.segs[i].No > segNo:
+	case s.segs[i].FirstNo > segNo:
 		return nil, ErrSegmentDropped
-	case s.segs[i].No < segNo: // merged into s.segs[i]
+	case s.segs[i].FirstNo < segNo: // merged into s.segs[i]
 		return nil, ErrStale
 	case s.segs[i].isMissing():
 		return nil, ErrSegmentsMissing
@@ -130,15 +130,15 @@ func (s *Store) Complete() bool {
 	return s.complete
 }
 
-// Supply stores a peer's copy of a missing segment file. The offered argument describes the copy, and r provides its
-// content from the first byte. When the last missing segment arrives, Supply rebuilds the index, and the store becomes
-// readable again.
+// ImportSegment stores a peer's copy of a missing segment file. The offered argument describes the copy, and r provides
+// its content from the first byte. When the last missing segment arrives, ImportSegment rebuilds the index, and the
+// store becomes readable again.
 //
 // Its errors include:
 //   - ErrMismatch if the peer's copy is damaged or incomplete.
 //   - ErrStale if the segment is no longer needed, or the peer's copy was compacted a different number of times.
 //   - ErrCorrupt if another local segment turns out to be damaged. That segment is then marked as missing.
-func (s *Store) Supply(offered SegmentInfo, r io.Reader) error {
+func (s *Store) ImportSegment(offered SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
 
@@ -150,7 +150,7 @@ func (s *Store) Supply(offered SegmentInfo, r io.Reader) error {
 	}
 	s.mu.RUnlock()
 	if seg == nil || !local.isMissing() {
-		return fmt.Errorf("supply segment %d: %w", offered.No, ErrStale)
+		return fmt.Errorf("supply segment %d: %w", offered.FirstNo, ErrStale)
 	}
 
 	if err := s.receiveSegment(local, offered, r); err != nil {
@@ -159,18 +159,18 @@ func (s *Store) Supply(offered SegmentInfo, r io.Reader) error {
 
 	// Mark the segment as present, unless it changed during the transfer.
 	s.mu.Lock()
-	if s.segs.findSameGeneration(offered) != seg || seg.Hole != local.Hole {
+	if s.segs.findSameGeneration(offered) != seg || seg.MissingPrefixBytes != local.MissingPrefixBytes {
 		s.mu.Unlock()
-		return fmt.Errorf("supply segment %d: %w", offered.No, ErrStale)
+		return fmt.Errorf("supply segment %d: %w", offered.FirstNo, ErrStale)
 	}
-	if seg.Unknown {
-		seg.Unknown = false
+	if seg.ContentUnknown {
+		seg.ContentUnknown = false
 		seg.Bytes = offered.Bytes
 		seg.CRC = offered.CRC
 		seg.flushed = offered.Bytes
 	}
-	seg.Hole = 0
-	seg.HoleCRC = 0
+	seg.MissingPrefixBytes = 0
+	seg.MissingPrefixCRC = 0
 	s.dirDirty = true // the directory needs to be synced
 	s.mu.Unlock()
 
@@ -182,42 +182,42 @@ func (s *Store) Supply(offered SegmentInfo, r io.Reader) error {
 //
 // local describes this node's copy of the segment, and offered describes the peer's copy.
 func (s *Store) receiveSegment(local, offered SegmentInfo, r io.Reader) error {
-	if local.Unknown && offered.isEmpty() {
+	if local.ContentUnknown && offered.isEmpty() {
 		return nil // an empty segment has no file
 	}
 
 	// Fetch only the hole, unless this node doesn't know the segment's size.
-	size, crc := local.Hole, local.HoleCRC
-	if local.Unknown {
+	size, crc := local.MissingPrefixBytes, local.MissingPrefixCRC
+	if local.ContentUnknown {
 		size, crc = offered.Bytes, offered.CRC
 	}
 	peerLacksBytes := offered.isMissing() || offered.Bytes < size
 	isValidSize := magicLen <= size && size <= maxOffset // every segment file starts with magicLen fixed bytes
 	if peerLacksBytes || !isValidSize {
-		return segmentMismatchError(local.No, errTruncated)
+		return segmentMismatchError(local.FirstNo, errTruncated)
 	}
 
 	// Never truncate the newest segment's file, because this node may be appending to it.
-	wholeFile := local.Unknown || local.Hole == local.Bytes
+	wholeFile := local.ContentUnknown || local.MissingPrefixBytes == local.Bytes
 	isNewest := s.isNewestSegment(local)
 	createOrTruncate := wholeFile && !isNewest
 	h, err := s.files.acquire(local.fileName(), createOrTruncate)
 	if err != nil {
-		return s.markSegmentFailed("open", local.No, err)
+		return s.markSegmentFailed("open", local.FirstNo, err)
 	}
 	defer s.files.release(h)
 
 	gotSize, gotCRC, err := s.copyToFile(h, io.LimitReader(r, size))
 	if err != nil {
-		return fmt.Errorf("supply segment %d: %w", local.No, err)
+		return fmt.Errorf("supply segment %d: %w", local.FirstNo, err)
 	}
 	if gotSize != size || gotCRC != crc {
-		return segmentMismatchError(local.No, errChecksum)
+		return segmentMismatchError(local.FirstNo, errChecksum)
 	}
-	// For an Unknown segment, crc came from the peer too. So also check each frame, which summarizeSegment does.
-	if local.Unknown {
+	// For an ContentUnknown segment, crc came from the peer too. So also check each frame, which summarizeSegment does.
+	if local.ContentUnknown {
 		if _, err := summarizeSegment(&segmentView{info: offered, flushed: size, file: h}); err != nil {
-			return segmentMismatchError(local.No, err)
+			return segmentMismatchError(local.FirstNo, err)
 		}
 	}
 
@@ -227,7 +227,7 @@ func (s *Store) receiveSegment(local, offered SegmentInfo, r io.Reader) error {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {
-		return s.markSegmentFailed("sync", local.No, err)
+		return s.markSegmentFailed("sync", local.FirstNo, err)
 	}
 	return nil
 }

@@ -48,20 +48,20 @@ func TestSupplyRejectsBadSegments(t *testing.T) {
 	}{
 		"flipped": {info, bytes.NewReader(flipped), ErrMismatch},
 		"short":   {info, bytes.NewReader(whole[:len(whole)-1]), ErrMismatch},
-		"another generation": {SegmentInfo{No: 2, Last: 2, Gen: 1, Bytes: info.Bytes, CRC: info.CRC},
+		"another generation": {SegmentInfo{FirstNo: 2, LastNo: 2, Gen: 1, Bytes: info.Bytes, CRC: info.CRC},
 			bytes.NewReader(whole), ErrStale},
-		"unknown number": {SegmentInfo{No: 77, Last: 77}, strings.NewReader(""), ErrStale},
+		"unknown number": {SegmentInfo{FirstNo: 77, LastNo: 77}, strings.NewReader(""), ErrStale},
 		"broken stream":  {info, io.MultiReader(bytes.NewReader(whole[:9]), errReader{}), errBroken},
 	} {
-		if err := b.Supply(c.info, c.r); !errors.Is(err, c.want) {
+		if err := b.ImportSegment(c.info, c.r); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if n := len(b.Missing()); n != 4 {
 			t.Fatalf("%s: %d segments are missing, want 4", name, n)
 		}
 	}
-	must(t, b.Supply(info, bytes.NewReader(whole)))
-	assertErrorIs(t, b.Supply(info, bytes.NewReader(whole)), ErrStale)
+	must(t, b.ImportSegment(info, bytes.NewReader(whole)))
+	assertErrorIs(t, b.ImportSegment(info, bytes.NewReader(whole)), ErrStale)
 	must(t, b.Err())
 }
 
@@ -125,7 +125,7 @@ func TestReindexMarksCorruptSegmentMissing(t *testing.T) {
 	}
 	disk.Corrupt(segmentPath(toFetch[0]), 30, 4)
 	assertErrorIs(t, fetchSegment(a, b, toFetch[len(toFetch)-1]), ErrCorrupt)
-	if missing := b.Missing(); len(missing) != 1 || missing[0].No != toFetch[0].No {
+	if missing := b.Missing(); len(missing) != 1 || missing[0].FirstNo != toFetch[0].FirstNo {
 		t.Fatalf("missing = %+v, want only the corrupt segment", missing)
 	}
 	must(t, fetchSegment(a, b, b.Missing()[0]))
@@ -231,8 +231,8 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 	must(t, fetchSegment(a, b, b.Missing()[0]))
 	damaged := a.Manifest().Segments[0]
 	a.fs.(*crashfs.FS).Corrupt(segmentPath(damaged), 30, 4)
-	assertErrorIs(t, a.Verify(damaged.No), ErrCorrupt)
-	must(t, a.Verify(damaged.No+1))
+	assertErrorIs(t, a.Verify(damaged.FirstNo), ErrCorrupt)
+	must(t, a.Verify(damaged.FirstNo+1))
 	if missing := a.Missing(); len(missing) != 1 || !missing[0].isSameGeneration(damaged) {
 		t.Fatalf("missing = %+v, want only the damaged segment", missing)
 	}
@@ -250,7 +250,7 @@ func TestRestoreKeepsMatchingSegments(t *testing.T) {
 	m := appendUntilSegment(t, a, 5, 60, Key{1, 1}, Key{1, 2})
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	missing := b.Missing()
-	if len(missing) != 3 || missing[0].No != 3 {
+	if len(missing) != 3 || missing[0].FirstNo != 3 {
 		t.Fatalf("missing = %+v, want 3 segments starting at number 3", missing)
 	}
 	for _, info := range missing {

@@ -165,7 +165,7 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 	}
 	var view *segmentView // shared by consecutive extents in the same segment
 	for _, ext := range exts[i:j] {
-		if view == nil || view.info.No != uint64(ext.seg) {
+		if view == nil || view.info.FirstNo != uint64(ext.seg) {
 			view = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
 		}
 		plan.parts = append(plan.parts, extentToRead{ext, view})
@@ -200,7 +200,7 @@ func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) 
 			if s.isReadPlanStale(plan, part.view) {
 				return true, nil
 			}
-			return false, s.noteReadError(part.view.info.No, err)
+			return false, s.noteReadError(part.view.info.FirstNo, err)
 		}
 		if !more {
 			return false, nil

@@ -47,7 +47,7 @@ func (s *Store) visitExtentFrames(
 	for remainingBytes > 0 && scan.off < scanLimit {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
-			err = &CorruptError{Segment: view.info.No, Offset: off, Err: errTruncated}
+			err = &CorruptError{Segment: view.info.FirstNo, Offset: off, Err: errTruncated}
 		}
 		if err != nil {
 			return false, err

@@ -39,7 +39,7 @@ func (s *Store) reindex() error {
 			if err != nil {
 				return s.markMissingIfDamaged(seg, err)
 			}
-			idx.addSummary(uint32(seg.No), summary)
+			idx.addSummary(uint32(seg.FirstNo), summary)
 			allStats = append(allStats, summary.segmentStats)
 		}
 
@@ -68,9 +68,9 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 	for _, seg := range s.segs[len(indexedSegs):] {
 		summary, err := s.loadSummary(s.viewOfSegment(seg))
 		if err != nil {
-			return false, fmt.Errorf("read segment %d: %w", seg.No, s.noteReadError(seg.No, err))
+			return false, fmt.Errorf("read segment %d: %w", seg.FirstNo, s.noteReadError(seg.FirstNo, err))
 		}
-		idx.addSummary(uint32(seg.No), summary)
+		idx.addSummary(uint32(seg.FirstNo), summary)
 		allStats = append(allStats, summary.segmentStats)
 	}
 
@@ -130,7 +130,7 @@ func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
 // corrupt, it marks the segment as missing, so that it is fetched from a peer.
 func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	if !IsDamage(err) {
-		return fmt.Errorf("read segment %d: %w", seg.No, err)
+		return fmt.Errorf("read segment %d: %w", seg.FirstNo, err)
 	}
 
 	s.mu.RLock()
@@ -140,9 +140,9 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.segs.find(seg.No) != seg {
+	if s.segs.find(seg.FirstNo) != seg {
 		// The segment and its file were removed from the store during the read, so nothing is damaged.
-		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
+		return fmt.Errorf("read segment %d: %w", seg.FirstNo, ErrStale)
 	}
 
 	seg.markDamaged()
@@ -150,5 +150,5 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	if errors.Is(err, fs.ErrNotExist) && seg == s.segs.newest() {
 		err = errors.Join(err, s.createEmptySegmentFile(seg))
 	}
-	return segmentMismatchError(seg.No, err)
+	return segmentMismatchError(seg.FirstNo, err)
 }

@@ -84,7 +84,7 @@ func TestCompactSkipsReadingDeadSegments(t *testing.T) {
 		}
 		read := 0
 		for _, seg := range s.segs {
-			if from <= seg.No && seg.Last <= to && s.index.liveBytes[uint32(seg.No)] > 0 {
+			if from <= seg.FirstNo && seg.LastNo <= to && s.index.liveBytes[uint32(seg.FirstNo)] > 0 {
 				read++
 			}
 		}

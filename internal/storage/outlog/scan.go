@@ -26,7 +26,7 @@ type frameScanner struct {
 // newFrameScanner returns a scanner that reads the segment, starting at the given byte offset. firstReadSize is the
 // size of the first read, in bytes. buf is a buffer to reuse, and may be nil.
 func newFrameScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *frameScanner {
-	return &frameScanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
+	return &frameScanner{r: v, seg: v.info.FirstNo, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
 }
 
 // next returns the next frame and its offset. It returns io.EOF at the end of the segment, and a *CorruptError for

@@ -28,13 +28,13 @@ const (
 
 // LineMatcher decides which lines a search matches.
 type LineMatcher interface {
-	// May is a quick filter that reports whether a block of complete lines could contain a match. Match is called for
-	// the individual lines only if the block passes.
-	May(lines []byte) bool
+	// MayMatch is a quick filter that reports whether a block of complete lines could contain a match. Match is called
+	// for the individual lines only if the block passes.
+	MayMatch(lines []byte) bool
 	Match(line []byte) bool
 }
 
-// MatchedLine is a search result. Text has no line feed and is valid only during the call to SearchQuery.Found.
+// MatchedLine is a search result. Text has no line feed and is valid only during the call to SearchQuery.OnMatch.
 type MatchedLine struct {
 	Key      Key
 	AtMillis uint64 // time of the frame in which the line starts
@@ -46,22 +46,22 @@ type MatchedLine struct {
 // SearchQuery describes a search through all stored output.
 type SearchQuery struct {
 	Lines LineMatcher
-	// Segment reports whether to read a segment that holds output of the runs minRun to maxRun. If it is nil, all
+	// WantsSegment reports whether to read a segment that holds output of the runs minRun to maxRun. If it is nil, all
 	// segments are read.
-	Segment func(minRun, maxRun uint64) bool
-	// Run reports whether to search the output of a run. If it is nil, all runs are searched.
-	Run func(run uint64) bool
-	// Found is called for each matching line. The lines of one segment arrive in no particular order.
-	Found func(MatchedLine)
-	// Next is called after each segment and reports whether the search should continue. A search that gets to the end
-	// calls it once more, after the last matches.
-	Next func() bool
+	WantsSegment func(minRun, maxRun uint64) bool
+	// WantsRun reports whether to search the output of a run. If it is nil, all runs are searched.
+	WantsRun func(run uint64) bool
+	// OnMatch is called for each matching line. The lines of one segment arrive in no particular order.
+	OnMatch func(MatchedLine)
+	// ShouldContinue is called after each segment and reports whether the search should continue. A search that gets to
+	// the end calls it once more, after the last matches.
+	ShouldContinue func() bool
 }
 
 // SearchStats describes how much a search has read.
 type SearchStats struct {
-	Bytes  int64
-	Unread int // number of segments that could not be read completely
+	Bytes              int64
+	UnreadableSegments int // number of segments that could not be read completely
 }
 
 // Search finds matching lines in the output that the store holds when the call begins. It never reports a match in
@@ -80,12 +80,12 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 		case ctx.Err() != nil:
 			return sr.stats, ctx.Err()
 		case err != nil:
-			sr.stats.Unread++
+			sr.stats.UnreadableSegments++
 		}
 		if err := sr.checkStoreStillSearchable(); err != nil {
 			return sr.stats, err
 		}
-		if !q.Next() {
+		if !q.ShouldContinue() {
 			return sr.stats, nil
 		}
 	}
@@ -97,7 +97,7 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	for _, line := range sr.continuations {
 		sr.searchLine(&line)
 	}
-	q.Next() // nothing is left to search, so the result does not matter
+	q.ShouldContinue() // nothing is left to search, so the result does not matter
 	return sr.stats, nil
 }
 
@@ -152,7 +152,7 @@ func (s *Store) startSearch(q *SearchQuery) *searcher {
 		if seg.dataBytes <= 0 {
 			continue
 		}
-		if q.Segment == nil || q.Segment(seg.minRun, seg.maxRun) {
+		if q.WantsSegment == nil || q.WantsSegment(seg.minRun, seg.maxRun) {
 			sr.views = append(sr.views, s.viewOfSegment(seg))
 		}
 	}
@@ -166,7 +166,7 @@ func (sr *searcher) searchSegment(ctx context.Context, view *segmentView) error 
 		return ErrSegmentsMissing // keepSegmentFilesOpen could not open the file
 	}
 
-	sr.seg = view.info.No
+	sr.seg = view.info.FirstNo
 	clear(sr.lineByKey)
 	sr.lastLines = sr.lastLines[:0]
 	sr.packBuf = sr.packBuf[:0]
@@ -185,7 +185,7 @@ func (sr *searcher) searchSegment(ctx context.Context, view *segmentView) error 
 			break
 		}
 		if err != nil {
-			scanErr = sr.store.noteReadError(view.info.No, err)
+			scanErr = sr.store.noteReadError(view.info.FirstNo, err)
 			break
 		}
 
@@ -200,7 +200,7 @@ func (sr *searcher) searchSegment(ctx context.Context, view *segmentView) error 
 		if frame.isDeletionMarker() {
 			continue
 		}
-		if sr.query.Run != nil && !sr.query.Run(frame.key.Run) {
+		if sr.query.WantsRun != nil && !sr.query.WantsRun(frame.key.Run) {
 			continue
 		}
 		if frame.key.Target == packTarget {

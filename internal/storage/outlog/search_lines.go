@@ -64,7 +64,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 
 	// Search the lines that are entirely in this frame.
 	end := bytes.LastIndexByte(text, '\n') + 1
-	if end > 0 && sr.query.Lines.May(text[:end]) {
+	if end > 0 && sr.query.Lines.MayMatch(text[:end]) {
 		sr.searchLines(MatchedLine{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Position: off, Text: text[:end]})
 	}
 	if end == len(text) {
@@ -216,15 +216,15 @@ func (sr *searcher) searchLines(line MatchedLine) {
 	}
 }
 
-// searchLine passes the line to SearchQuery.Found if it matches and has not been deleted.
+// searchLine passes the line to SearchQuery.OnMatch if it matches and has not been deleted.
 func (sr *searcher) searchLine(line *MatchedLine) (reported bool) {
-	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
+	return sr.query.Lines.MayMatch(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
 }
 
 func (sr *searcher) reportMatchUnlessDeleted(line *MatchedLine) bool {
 	live := sr.isFrameLive(line.Key, line.Segment, line.Position)
 	if live {
-		sr.query.Found(*line)
+		sr.query.OnMatch(*line)
 	}
 	return live
 }

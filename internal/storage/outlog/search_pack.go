@@ -71,7 +71,7 @@ func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 
 	// Normally the texts contain every line of the run's output. One quick check (May) can then rule out the pack.
 	textsHaveAllLines := !anyOutputOmitted && len(unpackedTargets) == 0
-	if textsHaveAllLines && !sr.query.Lines.May(pack[textsStart:]) {
+	if textsHaveAllLines && !sr.query.Lines.MayMatch(pack[textsStart:]) {
 		return nil
 	}
 
@@ -83,7 +83,7 @@ func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	textCount := len(dir.textOffsets) - 1 // the last offset is the end of the last text
 	mayMatch := make([]bool, textCount)
 	for i := range mayMatch {
-		mayMatch[i] = sr.query.Lines.May(pack[dir.textOffsets[i]:dir.textOffsets[i+1]])
+		mayMatch[i] = sr.query.Lines.MayMatch(pack[dir.textOffsets[i]:dir.textOffsets[i+1]])
 	}
 
 	sr.inPack = true // makes isFrameLive accept the frames from the pack

@@ -17,20 +17,20 @@ import (
 
 type substringMatcher string
 
-func (c substringMatcher) May(lines []byte) bool  { return bytes.Contains(lines, []byte(c)) }
-func (c substringMatcher) Match(line []byte) bool { return bytes.Contains(line, []byte(c)) }
+func (c substringMatcher) MayMatch(lines []byte) bool { return bytes.Contains(lines, []byte(c)) }
+func (c substringMatcher) Match(line []byte) bool     { return bytes.Contains(line, []byte(c)) }
 
 // mustSearch returns the lines that a search finds, formatted as "run/target text".
 func mustSearch(t fataler, s *Store, q SearchQuery) (lines []string) {
 	t.Helper()
-	q.Found = func(l MatchedLine) { lines = append(lines, fmt.Sprintf("%d/%d %s", l.Key.Run, l.Key.Target, l.Text)) }
-	if q.Next == nil {
-		q.Next = func() bool { return true }
+	q.OnMatch = func(l MatchedLine) { lines = append(lines, fmt.Sprintf("%d/%d %s", l.Key.Run, l.Key.Target, l.Text)) }
+	if q.ShouldContinue == nil {
+		q.ShouldContinue = func() bool { return true }
 	}
 	stats, err := s.Search(context.Background(), &q)
 	must(t, err)
-	if stats.Unread > 0 {
-		t.Fatalf("%d segments were not read", stats.Unread)
+	if stats.UnreadableSegments > 0 {
+		t.Fatalf("%d segments were not read", stats.UnreadableSegments)
 	}
 	return lines
 }
@@ -120,7 +120,7 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 	}
 }
 
-// A search starts at the newest segment and stops when SearchQuery.Next returns false.
+// A search starts at the newest segment and stops when SearchQuery.ShouldContinue returns false.
 func TestSearchStartsAtNewestSegment(t *testing.T) {
 	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 100}, nil)
 	for run := range uint64(20) {
@@ -130,15 +130,15 @@ func TestSearchStartsAtNewestSegment(t *testing.T) {
 	}
 	segments := 0
 	got := mustSearch(t, s, SearchQuery{
-		Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 },
+		Lines: substringMatcher("line"), ShouldContinue: func() bool { segments++; return segments < 3 },
 	})
 	if len(got) != 3 || !strings.HasPrefix(got[0], "20/0") || !strings.HasPrefix(got[2], "18/0") {
 		t.Errorf("found %q, want 3 lines, from run 20 down to run 18", got)
 	}
 	got = mustSearch(t, s, SearchQuery{
-		Lines:   substringMatcher("line"),
-		Run:     func(run uint64) bool { return run == 7 },
-		Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to },
+		Lines:        substringMatcher("line"),
+		WantsRun:     func(run uint64) bool { return run == 7 },
+		WantsSegment: func(from, to uint64) bool { return from <= 7 && 7 <= to },
 	})
 	if len(got) != 1 {
 		t.Errorf("found %q, want only the line of run 7", got)
@@ -156,10 +156,10 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	}
 	first := s.Manifest()
 	compacted := false
-	got := mustSearch(t, s, SearchQuery{Lines: substringMatcher("line"), Next: func() bool {
+	got := mustSearch(t, s, SearchQuery{Lines: substringMatcher("line"), ShouldContinue: func() bool {
 		if !compacted {
 			compacted = true
-			must(t, s.Compact(1, first.Segments[len(first.Segments)-1].No))
+			must(t, s.Compact(1, first.Segments[len(first.Segments)-1].FirstNo))
 			m := s.Manifest()
 			must(t, s.Sync(m))
 			must(t, s.DeleteObsoleteSegments(m))
@@ -172,9 +172,9 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	m := s.Manifest()
 	must(t, s.Sync(m))
 	q := SearchQuery{
-		Lines: substringMatcher("line"),
-		Found: func(MatchedLine) {},
-		Next:  func() bool { must(t, s.Restore(m)); return true },
+		Lines:          substringMatcher("line"),
+		OnMatch:        func(MatchedLine) {},
+		ShouldContinue: func() bool { must(t, s.Restore(m)); return true },
 	}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
 		t.Errorf("Search after Restore = %v, want ErrStale", err)

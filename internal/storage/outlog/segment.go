@@ -72,10 +72,10 @@ func (l segmentList) newest() *segment { return l[len(l)-1] }
 // sealed returns all segments except the newest, which still grows.
 func (l segmentList) sealed() segmentList { return l[:len(l)-1] }
 
-// find returns the segment whose No field equals segNo, or nil.
+// find returns the segment whose FirstNo field equals segNo, or nil.
 func (l segmentList) find(segNo uint64) *segment {
-	i := sort.Search(len(l), func(i int) bool { return l[i].No >= segNo })
-	if i == len(l) || l[i].No != segNo {
+	i := sort.Search(len(l), func(i int) bool { return l[i].FirstNo >= segNo })
+	if i == len(l) || l[i].FirstNo != segNo {
 		return nil
 	}
 	return l[i]
@@ -83,7 +83,7 @@ func (l segmentList) find(segNo uint64) *segment {
 
 // findSameGeneration returns the segment that info describes, or nil if it has since been compacted or dropped.
 func (l segmentList) findSameGeneration(info SegmentInfo) *segment {
-	if seg := l.find(info.No); seg != nil && seg.isSameGeneration(info) {
+	if seg := l.find(info.FirstNo); seg != nil && seg.isSameGeneration(info) {
 		return seg
 	}
 	return nil
@@ -95,10 +95,10 @@ func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment
 // includes the newest segment, which is still being written.
 func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (start, end int) {
 	sealed := l.sealed()
-	start = sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
-	// A segment that compaction has merged covers the numbers from No to Last.
+	start = sort.Search(len(sealed), func(i int) bool { return sealed[i].FirstNo >= firstNo })
+	// A segment that compaction has merged covers the numbers from FirstNo to LastNo.
 	end = start
-	for end < len(sealed) && sealed[end].Last <= lastNo {
+	for end < len(sealed) && sealed[end].LastNo <= lastNo {
 		end++
 	}
 	return start, end

@@ -53,7 +53,7 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	stale := s.restoreCount != m.restoreCount
 	s.mu.RUnlock()
 	if stale {
-		return fmt.Errorf("sync segment %d: %w", m.Segments[n].No, ErrStale)
+		return fmt.Errorf("sync segment %d: %w", m.Segments[n].FirstNo, ErrStale)
 	}
 	sealed := n < len(m.Segments)-1
 	return s.syncSegment(m.Segments[n], sealed)
@@ -72,11 +72,12 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	}
 	s.mu.RUnlock()
 	if seg == nil || current.info.Bytes < info.Bytes {
-		return fmt.Errorf("sync segment %d: %w", info.No, ErrStale)
+		return fmt.Errorf("sync segment %d: %w", info.FirstNo, ErrStale)
 	}
 
-	// This node may have yet to fetch data from a peer: the whole segment (Unknown), or its first Hole bytes.
-	entirelyMissing := info.Unknown || (sealed && info.Hole == info.Bytes)
+	// This node may have yet to fetch data from a peer: the whole segment (Unknown), or its first MissingPrefixBytes
+	// bytes.
+	entirelyMissing := info.ContentUnknown || (sealed && info.MissingPrefixBytes == info.Bytes)
 	if alreadySynced || entirelyMissing || info.isEmpty() {
 		return nil
 	}
@@ -117,7 +118,7 @@ func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), openExisting)
 	if err != nil {
-		return s.markSegmentFailed("open", info.No, err)
+		return s.markSegmentFailed("open", info.FirstNo, err)
 	}
 	defer s.files.release(h)
 
@@ -125,11 +126,11 @@ func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	// so the next flush writes the same bytes again.
 	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
 		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
-			return s.markSegmentFailed("write", info.No, err)
+			return s.markSegmentFailed("write", info.FirstNo, err)
 		}
 	}
 	if err := h.Sync(); err != nil {
-		return s.markSegmentFailed("sync", info.No, err)
+		return s.markSegmentFailed("sync", info.FirstNo, err)
 	}
 	return nil
 }
@@ -145,7 +146,7 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	if err != nil {
 		// Only a restart repairs this. Open then truncates the files to an older snapshot, and the Raft log still has
 		// the data.
-		return s.markSegmentFailed("check", info.No, err)
+		return s.markSegmentFailed("check", info.FirstNo, err)
 	}
 	return s.writeIndexFile(info, summary, withSync)
 }
@@ -194,14 +195,14 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 // makesSegmentObsolete reports whether the manifest shows that the given segment is no longer needed. That is the case
 // if the segment was compacted or dropped before the manifest was created.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
-	// A segment covers the numbers No to Last, because compaction can merge several segments into one. Find the segment
-	// of m that covers info.No, or else the next one.
-	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
+	// A segment covers the numbers FirstNo to LastNo, because compaction can merge several segments into one. Find the
+	// segment of m that covers info.No, or else the next one.
+	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].LastNo >= info.FirstNo })
 	if i == len(m.Segments) {
 		return false // the segment is newer than m, and a snapshot in progress may still need it
 	}
 	listed := &m.Segments[i]
-	dropped := listed.No > info.No     // nothing in m covers the number
-	compacted := listed.Gen > info.Gen // Gen counts the compactions
+	dropped := listed.FirstNo > info.FirstNo // nothing in m covers the number
+	compacted := listed.Gen > info.Gen       // Gen counts the compactions
 	return dropped || compacted
 }

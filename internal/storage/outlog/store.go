@@ -171,7 +171,7 @@ func (s *Store) bufferFrame(r *record) int {
 	case kindDropRun:
 		s.index.dropRun(r.key.Run)
 	default:
-		s.index.addRecord(r, uint32(seg.No), off)
+		s.index.addRecord(r, uint32(seg.FirstNo), off)
 	}
 	return len(s.tail)
 }
@@ -188,14 +188,14 @@ func (s *Store) startSegmentIfFull(n int64) error {
 	if err := s.flush(); err != nil {
 		return err
 	}
-	return s.startSegment(head.No + 1)
+	return s.startSegment(head.FirstNo + 1)
 }
 
 // startSegment creates the segment with the given number. New frames are appended to it from now on.
 func (s *Store) startSegment(segNo uint64) error {
 	magicCRC := crc32.Checksum([]byte(segmentMagic), castagnoli)
-	// No and Last are the range of segment numbers that the file covers. They differ only after a compaction.
-	seg := newSegment(SegmentInfo{No: segNo, Last: segNo, Bytes: magicLen, CRC: magicCRC})
+	// No and LastNo are the range of segment numbers that the file covers. They differ only after a compaction.
+	seg := newSegment(SegmentInfo{FirstNo: segNo, LastNo: segNo, Bytes: magicLen, CRC: magicCRC})
 	seg.flushed = magicLen
 
 	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
@@ -280,14 +280,14 @@ func (s *Store) Close() error {
 
 // Usage describes the disk usage of a Store or Feed. Sizes are in bytes of segment files.
 type Usage struct {
-	Live     int64 // size of the frames that can be read
-	Dead     int64 // size of the frames that were dropped
-	Total    int64 // size of all segments, including deletion markers and missing segments
-	Local    int64 // the part of Total that is on this node's disk
-	Retired  int64 // size of the files that are waiting for DeleteObsoleteSegments to delete them
-	Segments int
-	Missing  int // number of segments that are missing
-	Keys     int // number of keys that have output
+	Live          int64 // size of the frames that can be read
+	Dead          int64 // size of the frames that were dropped
+	Total         int64 // size of all segments, including deletion markers and missing segments
+	Local         int64 // the part of Total that is on this node's disk
+	ObsoleteBytes int64 // size of the files that are waiting for DeleteObsoleteSegments to delete them
+	Segments      int
+	Missing       int // number of segments that are missing
+	Keys          int // number of keys that have output
 }
 
 // Usage returns the store's disk usage. The Live and Dead fields are zero until this node has fetched all segments.
@@ -303,13 +303,13 @@ func (s *Store) Usage() Usage {
 			usage.Local += seg.Bytes
 		}
 		if s.complete {
-			live := s.index.liveBytes[uint32(seg.No)]
+			live := s.index.liveBytes[uint32(seg.FirstNo)]
 			usage.Live += live
 			usage.Dead += seg.dataBytes - live
 		}
 	}
 	for _, seg := range s.retired {
-		usage.Retired += seg.Bytes
+		usage.ObsoleteBytes += seg.Bytes
 	}
 	if s.complete {
 		usage.Keys = s.index.len()

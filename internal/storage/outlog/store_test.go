@@ -26,7 +26,7 @@ func dataFrame(seq uint64, n int) Frame {
 func appendUntilSegment(t testing.TB, s *Store, no uint64, n int, keys ...Key) model {
 	t.Helper()
 	m := model{}
-	for i := 0; s.Manifest().Segments[len(s.Manifest().Segments)-1].No < no; i++ {
+	for i := 0; s.Manifest().Segments[len(s.Manifest().Segments)-1].FirstNo < no; i++ {
 		k := keys[i%len(keys)]
 		o := writeOp{name: "append", key: k, frame: dataFrame(m.nextSeq(k), n)}
 		m.apply(o)
@@ -147,7 +147,7 @@ func TestReadDetectsBitFlips(t *testing.T) {
 		for _, k := range keys {
 			got, err := io.ReadAll(io.NewSectionReader(keyReader{s, k}, 0, 1<<40))
 			var corrupt *CorruptError
-			if errors.As(err, &corrupt) && errors.Is(err, ErrCorrupt) && corrupt.Segment == seg.No {
+			if errors.As(err, &corrupt) && errors.Is(err, ErrCorrupt) && corrupt.Segment == seg.FirstNo {
 				caught++
 			} else if err != nil {
 				t.Fatalf("byte %d: %v", off, err)
@@ -189,7 +189,7 @@ func TestCompactKeepsCorruptSegment(t *testing.T) {
 	if !bytes.Equal(got, m[Key{1, 2}][0].Data) {
 		t.Error("the intact key's output changed")
 	}
-	assertErrorIs(t, s.VerifySuspects(), ErrMismatch)
+	assertErrorIs(t, s.VerifyAfterReadErrors(), ErrMismatch)
 }
 
 func TestSyncRejectsCorruptSegment(t *testing.T) {
@@ -275,7 +275,7 @@ func TestRetiredFilesRemainUntilRelease(t *testing.T) {
 	fresh := s.Manifest()
 	must(t, s.Sync(fresh))
 	must(t, s.DeleteObsoleteSegments(fresh))
-	if u := s.Usage(); u.Retired != 0 {
+	if u := s.Usage(); u.ObsoleteBytes != 0 {
 		t.Errorf("usage = %+v, want Retired = 0", u)
 	}
 	var names []string

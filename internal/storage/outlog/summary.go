@@ -57,7 +57,7 @@ type segmentSummaryItem struct {
 func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	summary := &segmentSummary{segmentStats: newSegmentStats()}
 	crcReader := &checksumReader{r: v}
-	if err := checkSegmentMagic(crcReader, v.info.No); err != nil {
+	if err := checkSegmentMagic(crcReader, v.info.FirstNo); err != nil {
 		return nil, err
 	}
 
@@ -79,7 +79,7 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	}
 
 	if crcReader.crc != v.info.CRC {
-		return nil, segmentMismatchError(v.info.No, errChecksum)
+		return nil, segmentMismatchError(v.info.FirstNo, errChecksum)
 	}
 	summary.items = builder.items
 	return summary, nil

@@ -22,7 +22,7 @@ type Leader interface {
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
 	EndTargets(ctx context.Context, run uint64, ends []model.TargetEnd) error
 	EndRun(ctx context.Context, run uint64, state model.RunState, text string) error
-	PullMarks(ctx context.Context, tick int64) error
+	RewindSchedules(ctx context.Context, tick int64) error
 }
 
 // StateView is the interface through which the scheduler reads the replicated state.
@@ -42,7 +42,7 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *model.Job) (Leader
 			Targets:         []string{"*"},
 			TargetType:      "glob",
 			UseWrapper:      true,
-			Start:           model.StartClaim,
+			StartMode:       model.StartClaim,
 			AllowOverlap:    true,
 			NumberOfTargets: 2,
 			Schedule:        model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
@@ -92,14 +92,14 @@ func claimSteps(d *leaderDriver) []leaderStep {
 		{d.claim(model.Claim{Tick: 61}), "early 0"},
 
 		// One claim can skip several ticks. They stay skipped, and later ticks get runs.
-		{d.claim(model.Claim{Tick: 12, Last: 20, Count: 9, Skip: model.SkipMissed}), "skipped 0"},
+		{d.claim(model.Claim{Tick: 12, LastTick: 20, Count: 9, Skip: model.SkipMissed}), "skipped 0"},
 		{d.claim(model.Claim{Tick: 20}), "skipped 0"},
 		{d.claim(model.Claim{Tick: 21}), "run 2"},
 		{d.claim(model.Claim{Tick: 22}), "run 3"},
 		{d.claim(model.Claim{Tick: 60}), "run 4"},
 
-		// PullMarks rewinds the job's schedule. That doesn't create a second run for any tick.
-		{fmt.Sprint(d.leader.PullMarks(d.ctx, d.startUnix+20)), "<nil>"},
+		// RewindSchedules rewinds the job's schedule. That doesn't create a second run for any tick.
+		{fmt.Sprint(d.leader.RewindSchedules(d.ctx, d.startUnix+20)), "<nil>"},
 		{d.claim(model.Claim{Tick: 21}), "run 2"},
 		{d.claim(model.Claim{Tick: 60}), "run 4"},
 		{d.claim(model.Claim{Tick: 59}), "decided 0"},
@@ -167,8 +167,8 @@ func (d *leaderDriver) claim(c model.Claim) string {
 	c.Job = "j"
 	c.Cause = model.CauseTick
 	c.Tick += d.startUnix
-	if c.Last != 0 {
-		c.Last += d.startUnix
+	if c.LastTick != 0 {
+		c.LastTick += d.startUnix
 	}
 	if c.Digest == (model.Digest{}) {
 		c.Digest = d.jobDigest
@@ -187,11 +187,11 @@ func (d *leaderDriver) claim(c model.Claim) string {
 }
 
 var outcomeNames = []string{
-	model.ClaimRun:     "run",
-	model.ClaimSkipped: "skipped",
-	model.ClaimDecided: "decided",
-	model.ClaimStale:   "stale",
-	model.ClaimEarly:   "early",
+	model.ClaimRun:            "run",
+	model.ClaimSkipped:        "skipped",
+	model.ClaimAlreadyDecided: "decided",
+	model.ClaimStale:          "stale",
+	model.ClaimEarly:          "early",
 }
 
 func (d *leaderDriver) setTargets(run int, machines ...model.ResolvedMachine) string {

@@ -92,18 +92,18 @@ func describeProblems(status model.JobStatus, failures []model.OpenFailure) stri
 	if len(status.FailsOn) != len(failures) {
 		return fmt.Sprintf("inconsistent status %+v", status)
 	}
-	text := fmt.Sprintf("run %d", status.LastEnd.Num)
+	text := fmt.Sprintf("run %d", status.StatusRun.Num)
 	if status.Known != nil {
 		text += ", known"
 	}
-	if status.Failures > 0 {
-		text += fmt.Sprintf(", streak %d", status.Failures)
+	if status.FailureStreak > 0 {
+		text += fmt.Sprintf(", streak %d", status.FailureStreak)
 	}
 	for _, p := range status.Problems {
-		if p.Run != status.LastEnd.ID || len(p.Machines) != p.Count || p.Known != (status.Known != nil) {
+		if p.Run != status.StatusRun.ID || len(p.Machines) != p.MachineCount || p.Known != (status.Known != nil) {
 			return fmt.Sprintf("inconsistent problem %+v", p)
 		}
-		text += fmt.Sprintf(", %s on %d:", p.Kind, p.Count)
+		text += fmt.Sprintf(", %s on %d:", p.Kind, p.MachineCount)
 	}
 	for _, f := range failures {
 		text += fmt.Sprintf(" %s=%s@%d*%d", f.Machine, f.State, f.Run, f.Streak)

@@ -55,7 +55,7 @@ func newResultUpdate(seq uint64) model.Update {
 var (
 	startedUpdate  = model.Update{Kind: model.UpdateStarted}
 	declinedUpdate = model.Update{Kind: model.UpdateDeclined, Code: 1}
-	skip3To6Update = model.Update{Kind: model.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}
+	skip3To6Update = model.Update{Kind: model.UpdateSkip, Seq: 3, SeqSpan: 4, SkippedBytes: 9}
 )
 
 var scenarios = map[string][]scenarioStep{
@@ -117,7 +117,7 @@ func TestWrappers(
 		backend, req := newBackend(t)
 		for i, s := range steps {
 			req.Nonce = sha256.Sum256(WrapperSecrets[s.wrapper])
-			req.Ask = uint32(i + 1) // requests are numbered from 1
+			req.RequestNum = uint32(i + 1) // requests are numbered from 1
 			if got := s.execute(t, backend, req); got != s.want {
 				t.Fatalf("step %d: %q, want %q", i+1, got, s.want)
 			}
@@ -158,7 +158,7 @@ func grantRequestOutcome(ctx context.Context, backend WrapperBackend, req model.
 
 func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req model.ResumeRequest) string {
 	resp, err := backend.Resume(ctx, req)
-	holdsGrant := resp.Winner
+	holdsGrant := resp.HoldsGrant
 	switch {
 	case err != nil:
 		return err.Error()
@@ -170,7 +170,7 @@ func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req 
 		return resp.State.String()
 	}
 
-	summary := fmt.Sprintf("next %d", resp.Next)
+	summary := fmt.Sprintf("next %d", resp.NextSeq)
 	if resp.Spec != nil { // the command's details are repeated until the wrapper reports that it has started
 		summary += ", granted"
 	}
@@ -190,7 +190,7 @@ func reportAndDescribeResponse(ctx context.Context, backend WrapperBackend, repo
 		return "refused"
 	}
 
-	summary := fmt.Sprintf("next %d", resp.Next)
+	summary := fmt.Sprintf("next %d", resp.NextSeq)
 	if resp.Started {
 		summary += ", started"
 	}

@@ -61,7 +61,7 @@ func MessageForTarget(t *model.Target, tail string, readMore TailReader, usual U
 	case t.State == model.Failed && t.Signal == 0:
 		// The command exited with an error, so its output most likely names the cause.
 		message, isCause := findMessage(tail, t.Machine, usual)
-		if !isCause && readMore != nil && t.Stored > TailBytes {
+		if !isCause && readMore != nil && t.StoredBytes > TailBytes {
 			if earlier, isCause := findMessage(readMore(MaxSearchedBytes), t.Machine, usual); isCause {
 				message = earlier
 			}

@@ -157,7 +157,7 @@ func TestMessageIgnoresLinesOfLastSuccess(t *testing.T) {
 
 func TestMessageIsSearchedBeforeTail(t *testing.T) {
 	tail := strings.Repeat("copied a file\n", TailBytes/10)
-	failed := model.Target{State: model.Failed, Stored: 2 * TailBytes}
+	failed := model.Target{State: model.Failed, StoredBytes: 2 * TailBytes}
 
 	got := MessageForTarget(&failed, tail, func(uint64) string { return "cp: a: Permission denied\n" + tail }, nil)
 

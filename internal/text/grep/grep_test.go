@@ -43,7 +43,7 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 		}
 		for range 10 {
 			line := []byte(pick(append(letters, "\xff"), 60))
-			if got := p.Match(line); got != want.Match(line) || (got && !p.May([]byte("x\n"+string(line)+"\n"))) {
+			if got := p.Match(line); got != want.Match(line) || (got && !p.MayMatch([]byte("x\n"+string(line)+"\n"))) {
 				t.Fatalf("%q (regexp %t, ignore case %t) on %q: Match = %t, which disagrees with regexp or May",
 					text, isRegexp, ignoreCase, line, got)
 			}
@@ -53,7 +53,7 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 
 func TestPrefilterRejectsUnrelatedLines(t *testing.T) {
 	for _, expr := range []string{`time(d )?out`, `\d+ errors?`, `refused|denied`, `(?i)größe`, `^(fatal)+`} {
-		if mustCompile(t, expr, true, true).May([]byte("all is well\n")) {
+		if mustCompile(t, expr, true, true).MayMatch([]byte("all is well\n")) {
 			t.Errorf("the prefilter for %s passes an unrelated line", expr)
 		}
 	}
@@ -95,7 +95,7 @@ func TestColorsAreIgnored(t *testing.T) {
 	line := []byte("\x1b[1;31merror\x1b[0m: disk full\x1b[K")
 	for expr, want := range map[string]bool{"error: disk full": true, "^error": true, "full$": true, "31m": false} {
 		p := mustCompile(t, expr, true, false)
-		if got := p.May(append([]byte("\x1b]0;title\n"), line...)) && p.Match(line); got != want {
+		if got := p.MayMatch(append([]byte("\x1b]0;title\n"), line...)) && p.Match(line); got != want {
 			t.Errorf("%s matches: %v, want %v", expr, got, want)
 		}
 	}
@@ -110,7 +110,7 @@ func BenchmarkPrefilter(b *testing.B) {
 			p := mustCompile(b, expr, true, true)
 			b.SetBytes(int64(len(text)))
 			for b.Loop() {
-				if p.May(text) {
+				if p.MayMatch(text) {
 					b.Fatal("the prefilter matched unrelated text")
 				}
 			}

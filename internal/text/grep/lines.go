@@ -43,7 +43,7 @@ func FindLine(
 		}
 		next := Position{at.Offset + int64(len(block)), at.Line + int64(bytes.Count(block, newline))}
 
-		if next.Line >= minLine && (p == nil || p.May(block)) {
+		if next.Line >= minLine && (p == nil || p.MayMatch(block)) {
 			position := at
 			for line := range bytes.Lines(block) {
 				if position.Line >= minLine && (p == nil || p.Match(bytes.TrimSuffix(line, newline))) {

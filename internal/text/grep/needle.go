@@ -13,7 +13,7 @@ import (
 // string that a match must contain. For example, every match of `refused|timeout \d+` contains "refused" or "timeout ".
 // Text that contains no needle is ruled out without running the expression.
 
-// maxNeedles is the most literal strings that [Pattern.May] looks for. Each one costs a pass over the text.
+// maxNeedles is the most literal strings that [Pattern.MayMatch] looks for. Each one costs a pass over the text.
 const maxNeedles = 32
 
 // needle is a literal string to search for, possibly ignoring case.

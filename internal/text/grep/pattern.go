@@ -24,10 +24,11 @@ import (
 // that a literal match always fits within one piece.
 const MaxPatternBytes = 1000
 
-// Pattern is a compiled search that matches lines. It is safe for concurrent use while Pause is nil.
+// Pattern is a compiled search that matches lines. It is safe for concurrent use while ShouldContinue is nil.
 type Pattern struct {
-	// Pause is called every few milliseconds of matching, also within a line. Once it returns false, nothing matches.
-	Pause func() bool
+	// ShouldContinue is called every few milliseconds of matching, also within a line. Once it returns false, nothing
+	// matches.
+	ShouldContinue func() bool
 
 	// needles holds literal strings, at least one of which occurs in every matching line. It is empty if no such
 	// strings are known.
@@ -97,13 +98,13 @@ func estimateSize(tree *syntax.Regexp) int {
 
 // spend counts steps of work, pauses if that is due, and reports whether the search goes on.
 func (p *Pattern) spend(steps int) bool {
-	if p.Pause == nil {
+	if p.ShouldContinue == nil {
 		return true
 	}
 	p.steps += steps
 	if p.steps >= stepsPerPause && !p.isStopped {
 		p.steps = 0
-		p.isStopped = !p.Pause()
+		p.isStopped = !p.ShouldContinue()
 	}
 	return !p.isStopped
 }
@@ -128,9 +129,9 @@ func (p *Pattern) matchRegexp(line []byte) bool {
 	return p.re().MatchReader(pausingReader{bytes.NewReader(line), p}) && !p.isStopped
 }
 
-// May is a quick check of a block of lines. It returns false only if none of the lines can match the pattern. It is
-// much faster than calling Match on each line.
-func (p *Pattern) May(lines []byte) bool {
+// MayMatch is a quick check of a block of lines. It returns false only if none of the lines can match the pattern. It
+// is much faster than calling Match on each line.
+func (p *Pattern) MayMatch(lines []byte) bool {
 	if !p.spend(len(lines)) {
 		return false
 	}
@@ -149,7 +150,7 @@ func (p *Pattern) May(lines []byte) bool {
 // Match reports whether line matches. It ignores a trailing carriage return.
 func (p *Pattern) Match(line []byte) bool {
 	line = bytes.TrimSuffix(withoutEscapes(line), []byte{'\r'})
-	return p.May(line) && (p.isNeedle || p.matchRegexp(line))
+	return p.MayMatch(line) && (p.isNeedle || p.matchRegexp(line))
 }
 
 // FindAll returns the positions of up to limit matches in an excerpt, or none if the expression is too large for that.

@@ -13,7 +13,7 @@ func TestSlowExpressionPausesWithinOneLine(t *testing.T) {
 			t.Fatal(err)
 		}
 		pauses := 0
-		p.Pause = func() bool {
+		p.ShouldContinue = func() bool {
 			pauses++
 			return goesOn
 		}

@@ -4,9 +4,9 @@ import "github.com/syscollective/saltpeter/internal/model"
 
 // LineMatcher decides which lines of output match a search. Pattern implements it.
 type LineMatcher interface {
-	// May reports whether any of the lines might match. It is a quick check that can give false positives, but never
-	// false negatives.
-	May(lines []byte) bool
+	// MayMatch reports whether any of the lines might match. It is a quick check that can give false positives, but
+	// never false negatives.
+	MayMatch(lines []byte) bool
 	Match(line []byte) bool
 }
 
@@ -27,8 +27,8 @@ type ScanRequest struct {
 
 // MatchedLine is a line of output that matched.
 type MatchedLine struct {
-	Ref      model.TargetRef
-	AtMillis int64     // milliseconds since the command started
-	Order    [2]uint64 // sort key; greater for later lines of the same output
-	Text     []byte    // valid only during the callback
+	Ref           model.TargetRef
+	ElapsedMillis int64     // milliseconds since the command started
+	SortKey       [2]uint64 // sort key; greater for later lines of the same output
+	Text          []byte    // valid only during the callback
 }

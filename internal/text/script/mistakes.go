@@ -12,7 +12,7 @@ import (
 // Mistake is a part of a command that no [Runner] makes do what it says.
 type Mistake struct {
 	Offset  int // in the command's text
-	Problem string
+	Message string
 	Fix     string
 }
 
@@ -62,21 +62,21 @@ var lateInterpreterPattern = regexp.MustCompile(`^(\s*#.*\n)+?\s*#! ?/`)
 var arithmeticErrorPattern = regexp.MustCompile("arithmetic|`\\$?\\(\\(`|`\\[`|followed by an expression|must follow a")
 
 func (c *Command) explainParseError(joins []int) (mistake Mistake, found bool) {
-	mistake = Mistake{Problem: c.parseErr.Error(), Fix: "correct it, or call a script file"}
+	mistake = Mistake{Message: c.parseErr.Error(), Fix: "correct it, or call a script file"}
 	if parseErr, ok := errors.AsType[syntax.ParseError](c.parseErr); ok {
-		mistake.Offset, mistake.Problem = min(offsetOf(parseErr.Pos), len(c.Text)), parseErr.Text
+		mistake.Offset, mistake.Message = min(offsetOf(parseErr.Pos), len(c.Text)), parseErr.Text
 	}
-	if arithmeticErrorPattern.MatchString(mistake.Problem) {
+	if arithmeticErrorPattern.MatchString(mistake.Message) {
 		return Mistake{}, false
 	}
-	mistake.Problem = "the shell can't parse this: " + mistake.Problem
+	mistake.Message = "the shell can't parse this: " + mistake.Message
 
 	lines := []byte(c.Text)
 	for _, offset := range joins {
 		lines[offset] = '\n'
 	}
 	if _, err := parseScript(string(lines)); err == nil {
-		mistake.Problem, mistake.Fix = "YAML joins these lines into one, which the shell can't parse", useLiteralBlock
+		mistake.Message, mistake.Fix = "YAML joins these lines into one, which the shell can't parse", useLiteralBlock
 	}
 	return mistake, true
 }

@@ -32,11 +32,11 @@ func collectFrames(t rapid.TB, buf *Buffer, seq uint64) (data []byte, gaps []out
 				frame.Seq, seq, len(frame.Data))
 		}
 		if frame.Kind == wire.FrameSkip {
-			if nextSeq != seq+frame.Covers {
+			if nextSeq != seq+frame.SeqSpan {
 				t.Fatalf("a skip covering %d advanced from %d to %d, want it to advance by that count",
-					frame.Covers, seq, nextSeq)
+					frame.SeqSpan, seq, nextSeq)
 			}
-			gaps = append(gaps, outputGap{len(data), frame.Skipped})
+			gaps = append(gaps, outputGap{len(data), frame.SkippedBytes})
 		}
 		data = append(data, frame.Data...)
 		seq = nextSeq
@@ -334,10 +334,11 @@ func TestOutputSkipsUnreadableSpool(t *testing.T) {
 	buf.Write(make([]byte, maxFrameSize), 0)
 	buf.spool.Close()
 	frame, nextSeq, err := buf.ReadFrame(1)
-	if err == nil || frame.Kind != wire.FrameSkip || frame.Skipped != maxFrameSize || nextSeq != 2 {
+	if err == nil || frame.Kind != wire.FrameSkip || frame.SkippedBytes != maxFrameSize || nextSeq != 2 {
 		t.Errorf("ReadFrame = %+v, %v, want a skip of one full frame and an error", frame, err)
 	}
-	if again, _, err := buf.ReadFrame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxFrameSize {
+	if again, _, err := buf.ReadFrame(1); err != nil || again.Kind != wire.FrameSkip ||
+		again.SkippedBytes != maxFrameSize {
 		t.Errorf("second ReadFrame = %+v, %v, want the same skip and no error", again, err)
 	}
 }

@@ -273,8 +273,8 @@ func (q *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 
 	frame := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.atMS, Data: f.data}
 	if f.kind == wire.FrameSkip {
-		frame.Covers = f.covers
-		frame.Skipped = f.skipped
+		frame.SeqSpan = f.covers
+		frame.SkippedBytes = f.skipped
 	} else if f.isSpooled() {
 		frame.Data = make([]byte, f.size)
 		if _, err := q.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
@@ -291,15 +291,15 @@ func (q *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.skipped = uint64(f.size)
 	f.size = 0
 	q.spooledFrames--
-	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
+	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, SeqSpan: f.covers, SkippedBytes: f.skipped}
 }
 
 // newSkipFrame returns a frame that marks a gap in the output. It replaces the frames with sequence numbers in [seq,
 // endSeq).
 func (q *outputFrameQueue) newSkipFrame(seq, endSeq uint64) wire.Frame {
-	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
+	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, SeqSpan: endSeq - seq}
 	for n := seq; n < endSeq; n++ {
-		f.Skipped += q.outputBytesAt(n)
+		f.SkippedBytes += q.outputBytesAt(n)
 	}
 	return f
 }

@@ -17,17 +17,17 @@ import (
 // JournalEntry is the journal's record of a command that may be running. It has enough information to find the command
 // after its wrapper has died. It holds no credentials, so a reader of the journal can't impersonate the wrapper.
 type JournalEntry struct {
-	Run     string `json:"run"`     // the run ID
-	RunNum  uint64 `json:"run_num"` // the run's number in the cluster
-	Target  uint32 `json:"target"`  // this machine's index among the run's machines
-	Job     string `json:"job"`
-	Launch  string `json:"launch"`      // the ID of the launch that brought the run to this machine
-	BootID  string `json:"boot_id"`     // identifies the boot during which the command started
-	PID     int    `json:"pid"`         // the command's PID, which is also its process group ID
-	Start   uint64 `json:"start"`       // the command's start time, in clock ticks since boot
-	Wrapper int    `json:"wrapper_pid"` // the wrapper's PID
-	// Since is the wrapper's start time, in clock ticks since boot.
-	Since uint64 `json:"wrapper_start"`
+	Run        string `json:"run"`     // the run ID
+	RunNum     uint64 `json:"run_num"` // the run's number in the cluster
+	Target     uint32 `json:"target"`  // this machine's index among the run's machines
+	Job        string `json:"job"`
+	Launch     string `json:"launch"`      // the ID of the launch that brought the run to this machine
+	BootID     string `json:"boot_id"`     // identifies the boot during which the command started
+	PID        int    `json:"pid"`         // the command's PID, which is also its process group ID
+	StartTime  uint64 `json:"start"`       // the command's start time, in clock ticks since boot
+	WrapperPID int    `json:"wrapper_pid"` // the wrapper's PID
+	// WrapperStartTime is the wrapper's start time, in clock ticks since boot.
+	WrapperStartTime uint64 `json:"wrapper_start"`
 }
 
 // Journal records on disk which commands may be running.
@@ -70,9 +70,9 @@ func (j *FileJournal) entryPath(entry JournalEntry) string {
 // Write implements Journal. It replaces any earlier entry for the same run and target. If entry.Wrapper is 0, Write
 // records the current process as the command's wrapper.
 func (j *FileJournal) Write(entry JournalEntry) error {
-	if entry.Wrapper == 0 {
-		entry.Wrapper = j.pid
-		entry.Since = j.startTime
+	if entry.WrapperPID == 0 {
+		entry.WrapperPID = j.pid
+		entry.WrapperStartTime = j.startTime
 	}
 	encoded, err := json.Marshal(entry)
 	if err != nil {
@@ -153,10 +153,10 @@ func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 		}
 
 		sameBoot := entry.BootID == j.bootID
-		if sameBoot && procfs.IsAlive(entry.Wrapper, entry.Since) {
+		if sameBoot && procfs.IsAlive(entry.WrapperPID, entry.WrapperStartTime) {
 			continue // the wrapper is still running
 		}
-		if sameBoot && procfs.IsAlive(entry.PID, entry.Start) {
+		if sameBoot && procfs.IsAlive(entry.PID, entry.StartTime) {
 			orphans = append(orphans, entry)
 		} else {
 			os.Remove(path)

@@ -33,22 +33,22 @@ func TestJournalOrphans(t *testing.T) {
 		t.Fatal(err)
 	}
 	entry := JournalEntry{
-		Run:     "a_1",
-		RunNum:  1,
-		Job:     "a",
-		BootID:  "boot-1",
-		PID:     sleeper.Process.Pid,
-		Start:   stat.StartTime,
-		Wrapper: 4194000,
-		Since:   1,
+		Run:              "a_1",
+		RunNum:           1,
+		Job:              "a",
+		BootID:           "boot-1",
+		PID:              sleeper.Process.Pid,
+		StartTime:        stat.StartTime,
+		WrapperPID:       4194000,
+		WrapperStartTime: 1,
 	}
 	otherBoot := entry
 	otherBoot.RunNum, otherBoot.BootID = 2, "boot-0"
 	own := entry
 	own.RunNum = 3
 	// The session leaves these fields empty, and the journal fills them in.
-	own.Wrapper = 0
-	own.Since = 0
+	own.WrapperPID = 0
+	own.WrapperStartTime = 0
 	for _, e := range []JournalEntry{entry, otherBoot, own} {
 		if err := j.Write(e); err != nil {
 			t.Fatal(err)
@@ -99,7 +99,8 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 	j := NewFileJournal(dir, "boot-1")
 	locker := NewFileLocker(dir, filepath.Join(t.TempDir(), "guard"), j)
 	entry := JournalEntry{
-		Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1,
+		Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), StartTime: j.startTime, WrapperPID: 4194000,
+		WrapperStartTime: 1,
 	}
 	earlier := entry
 	earlier.RunNum = 2

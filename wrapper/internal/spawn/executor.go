@@ -25,8 +25,8 @@ type Executor interface {
 type Process interface {
 	// PID returns the process ID, which is the same before and after [Process.Exec].
 	PID() int
-	// Start returns the process's start time, in clock ticks since boot. Exec does not change it.
-	Start() uint64
+	// StartTime returns the process's start time, in clock ticks since boot. Exec does not change it.
+	StartTime() uint64
 	// Exec tells the waiting process to run its command. It returns nil if and only if the command was executed. It may
 	// hang if a file system is unresponsive.
 	//

@@ -36,8 +36,8 @@ type localProcess struct {
 // PID implements Process.
 func (p *localProcess) PID() int { return p.proc.Pid }
 
-// Start implements Process. It returns the process's start time.
-func (p *localProcess) Start() uint64 { return p.startTime }
+// StartTime implements Process. It returns the process's start time.
+func (p *localProcess) StartTime() uint64 { return p.startTime }
 
 // Exec implements Process. The deadline is a time since boot. If the process is killed at the very moment of the exec,
 // Exec may still report success.

@@ -111,7 +111,8 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 			if p.(*localProcess).suspended == nil {
 				testenv.SkipOrFail(t, "permission to use ptrace")
 			}
-			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' || stat.StartTime != p.Start() {
+			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' ||
+				stat.StartTime != p.StartTime() {
 				t.Errorf("stat = %+v, %v, want state t and the recorded start time", stat, err)
 			}
 			if err := tt.action(p); (err == nil) != tt.runs {

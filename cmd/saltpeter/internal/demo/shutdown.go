@@ -44,7 +44,8 @@ func (d *demo) killRuns(ctx context.Context) {
 	// Prevent new runs from starting while the current ones are killed.
 	maintenanceCtx, cancelMaintenance := context.WithTimeout(ctx, 5*time.Second)
 	defer cancelMaintenance()
-	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "demo shutdown"}); err != nil {
+	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "",
+		client.WindowOptions{Reason: "demo shutdown"}); err != nil {
 		return
 	}
 

@@ -61,14 +61,14 @@ func (d *demo) formCluster(ctx context.Context) error {
 	}
 
 	// First keeps the request from failing over to another node.
-	if _, err := d.client.First().InitCluster(ctx); err != nil {
+	if _, err := d.client.ForFirstAddr().InitCluster(ctx); err != nil {
 		return fmt.Errorf("initialize the cluster: %w", err)
 	}
 	d.initialized = true
 
 	// No run may start yet. The restore would erase the run, but its command would still hold the job's lock.
 	beginMaintenance := func() error {
-		span := client.Span{Reason: "the demo is loading its sample history"}
+		span := client.WindowOptions{Reason: "the demo is loading its sample history"}
 		_, err := d.client.MaintenanceOn(ctx, clusterWindowScope, clusterWindowName, span)
 		return err
 	}
@@ -150,7 +150,7 @@ func (d *demo) createToken(ctx context.Context, name string) (secret string, err
 // startFirstRuns starts a few jobs, so that the demo begins with a run in progress and some new failures.
 func startFirstRuns(ctx context.Context, setup *client.Client) error {
 	for _, job := range sample.StartupJobs() {
-		_, err := setup.Start(ctx, client.Start{Job: job, Key: "first-" + job})
+		_, err := setup.Start(ctx, client.Start{Job: job, IdempotencyKey: "first-" + job})
 		// A conflict means that the schedule has just started the job.
 		if err != nil && model.CodeOf(err) != model.CodeConflict {
 			return fmt.Errorf("start %s: %w", job, err)

@@ -45,12 +45,12 @@ type Options struct {
 	User string
 	// Zone is the IANA name of the time zone of all schedules. If it is empty, each crontab uses its machine's zone.
 	Zone string
-	// System declares that the lines have a user column, as in /etc/crontab. Personal declares that they have none. If
-	// neither field is true, the format is detected.
-	System, Personal bool
+	// HasUserColumn declares that the lines have a user column, as in /etc/crontab. LacksUserColumn declares that they
+	// have none. If neither field is true, the format is detected.
+	HasUserColumn, LacksUserColumn bool
 	// Cron is the cron implementation, Debian or Cronie. If Cron is empty, the implementation is detected from the
-	// machine or from the crontab's syntax. Guess is the implementation to assume if that fails.
-	Cron, Guess string
+	// machine or from the crontab's syntax. FallbackCron is the implementation to assume if that fails.
+	Cron, FallbackCron string
 	// ReservedNames lists job names that are already in use. New jobs get other names.
 	ReservedNames []string
 }

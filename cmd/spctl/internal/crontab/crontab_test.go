@@ -95,7 +95,7 @@ func TestSystemLineWithoutUserIsLeftOut(t *testing.T) {
 		"Jane.Doe /usr/bin/backup": "Jane.Doe",
 	} {
 		source := Source{Name: "c", Machine: "m", Text: []byte("@daily " + rest + "\n")}
-		jobs, notes := Convert([]Source{source}, Options{System: true})
+		jobs, notes := Convert([]Source{source}, Options{HasUserColumn: true})
 		got := formatResult(t, jobs, notes)
 		if wantUser == "" && (len(jobs) > 0 || !strings.Contains(got, "the user is missing")) {
 			t.Errorf("%q: want no job, and a note that the user is missing; got:\n%s", rest, got)
@@ -156,8 +156,8 @@ func TestConvertDetectsUser(t *testing.T) {
 		{"/tmp/mine", "1 2 * * * planner ( cd /; x )", "planner", "( cd /; x )", Options{}},
 		{"/tmp/mine", "1 2 * * * backup-all --fast", "", "backup-all --fast", Options{}},
 		{"/tmp/mine", "1 2 * * * backup-all --fast", "kim", "backup-all --fast", Options{User: "kim"}},
-		{"/tmp/mine", "1 2 * * * backup-all x", "backup-all", "x", Options{System: true}},
-		{"/tmp/mine", "1 2 * * * root /x", "", "root /x", Options{Personal: true}},
+		{"/tmp/mine", "1 2 * * * backup-all x", "backup-all", "x", Options{HasUserColumn: true}},
+		{"/tmp/mine", "1 2 * * * root /x", "", "root /x", Options{LacksUserColumn: true}},
 	} {
 		jobs, notes := convertLines(t, tc.opts, tc.path, tc.line)
 		if len(jobs) != 1 || jobs[0].User != tc.user || jobs[0].Command != tc.command {
@@ -184,7 +184,7 @@ func TestConvertSkipsInvalidLines(t *testing.T) {
 		{"* * * * *", "fields"},
 		{"hello world", `bad minute "hello"`},
 	} {
-		jobs, notes := convertLines(t, Options{Personal: true}, "", tc.line)
+		jobs, notes := convertLines(t, Options{LacksUserColumn: true}, "", tc.line)
 		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Skipped || notes[0].Line != 1 ||
 			!strings.Contains(notes[0].Text, tc.want) {
 			t.Errorf("%s: jobs = %v, notes = %v; want no jobs and one note on why line 1 is skipped",
@@ -204,7 +204,7 @@ func TestConvertPercentSign(t *testing.T) {
 		{`cat &%a`, "{ cat &\n} <<'INPUT'\na\nINPUT\n"},
 		{`cat%`, "cat <<'INPUT'\n\nINPUT\n"},
 	} {
-		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+tc.line)
+		jobs, notes := convertLines(t, Options{LacksUserColumn: true}, "", "* * * * * "+tc.line)
 		if len(jobs) != 1 || jobs[0].Command != tc.want {
 			t.Errorf("%s: jobs = %+v, notes = %v; want one job with the converted command", tc.line, jobs, notes)
 		}
@@ -219,15 +219,15 @@ func TestConvertDoubleBackslash(t *testing.T) {
 	}{
 		{Options{Cron: Debian}, `echo 'a\\b' 'c\d'`, `echo 'a\b' 'c\d'`, 0},
 		{Options{Cron: Cronie}, `echo 'a\\b' 'c\d'`, `echo 'a\\b' 'c\d'`, 0},
-		{Options{Guess: Debian}, `echo 'a\\b'`, `echo 'a\b'`, 1},
-		{Options{Guess: Cronie}, `echo 'a\\b'`, `echo 'a\\b'`, 1},
+		{Options{FallbackCron: Debian}, `echo 'a\\b'`, `echo 'a\b'`, 1},
+		{Options{FallbackCron: Cronie}, `echo 'a\\b'`, `echo 'a\\b'`, 1},
 		{Options{Cron: Cronie}, `cat a\\%b`, "cat a\\\\ <<'INPUT'\nb\nINPUT\n", 0},
 		{Options{Cron: Cronie}, `echo \\\%`, `echo \\%`, 0},
 		{Options{Cron: Debian}, `cat%a\\b\%c\\%d\e`, "cat <<'INPUT'\n" + `a\\b%c\%d\e` + "\nINPUT\n", 0},
 		// A single backslash at the end would join the command with the here-document.
 		{Options{Cron: Debian}, `cat a\\%b`, "cat a\\\\ <<'INPUT'\nb\nINPUT\n", 0},
 	} {
-		tc.opts.Personal = true
+		tc.opts.LacksUserColumn = true
 		jobs, notes := convertLines(t, tc.opts, "", "* * * * * "+tc.line)
 		if len(jobs) != 1 || jobs[0].Command != tc.want || len(notes) != tc.noteCount {
 			t.Errorf("%s with %+v: jobs = %+v, notes = %v; want the command %q and %d notes",
@@ -293,7 +293,7 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 			t.Fatalf("%v: %v", fields, err)
 		}
 		_, converted, err := cronexpr.Parse(s.expr, cronexpr.Options{
-			Location: time.UTC, Or: s.dayMatch == "or", And: s.dayMatch == "and",
+			Location: time.UTC, DayMatchOr: s.dayMatch == "or", DayMatchAnd: s.dayMatch == "and",
 		})
 		if err != nil {
 			t.Fatalf("%v converts to invalid schedule %+v: %v", fields, s, err)
@@ -365,7 +365,7 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 			if tc.attrs.Owner != "" {
 				src.Attributes = &tc.attrs
 			}
-			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
+			jobs, notes := Convert([]Source{src}, Options{FallbackCron: cron})
 			wholeFileIgnored := want != "" && want != "ignores it"
 			notesOK := len(notes) == 0
 			if want != "" {
@@ -396,13 +396,13 @@ func TestConvertCronTZ(t *testing.T) {
 	}{
 		{"/etc/cron.d/a", "", Debian, Options{}, "Europe/Zurich", "still run in Europe/Zurich"},
 		{"/etc/cron.d/a", "", Cronie, Options{}, "America/New_York", ""},
-		{"/tmp/a", "", Debian, Options{Guess: Debian}, "America/New_York", "(if this crontab is from Debian"},
-		{"/tmp/a", "", Debian, Options{Guess: Debian, Zone: "Europe/Bern"}, "Europe/Bern",
+		{"/tmp/a", "", Debian, Options{FallbackCron: Debian}, "America/New_York", "(if this crontab is from Debian"},
+		{"/tmp/a", "", Debian, Options{FallbackCron: Debian, Zone: "Europe/Bern"}, "Europe/Bern",
 			" (if this crontab is from Red Hat"},
 		{"/etc/cron.d/a", "", Cronie, Options{Zone: "Europe/Bern"}, "America/New_York", ""},
-		{"/tmp/a", "", "", Options{Guess: Cronie}, "America/New_York", "(if this crontab is from Debian"},
+		{"/tmp/a", "", "", Options{FallbackCron: Cronie}, "America/New_York", "(if this crontab is from Debian"},
 		{"/tmp/a", "", Debian, Options{Cron: Cronie}, "America/New_York", ""},
-		{"/tmp/a", "~ 4 * * * root /y\n", Debian, Options{Guess: Debian}, "America/New_York", ""},
+		{"/tmp/a", "~ 4 * * * root /y\n", Debian, Options{FallbackCron: Debian}, "America/New_York", ""},
 	} {
 		text := "CRON_TZ=America/New_York\n0 2 * * * root /x\n" + tc.extraLines
 		jobs, notes := Convert([]Source{

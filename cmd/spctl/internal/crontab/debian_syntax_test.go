@@ -42,7 +42,7 @@ func TestDebianSyntaxErrorSkipsFile(t *testing.T) {
 		"@daily root " + strings.Repeat("x", 998): "",
 		"@daily root " + strings.Repeat("x", 999): "a command of more than 998 bytes",
 	} {
-		jobs, notes := convertWithValidJob(line, true, Options{Cron: Debian, System: true})
+		jobs, notes := convertWithValidJob(line, true, Options{Cron: Debian, HasUserColumn: true})
 		if want == "" && (len(jobs) == 0 || strings.Contains(notes, "cron ignores")) {
 			t.Errorf("%q: got %d jobs and notes %s, want the file imported", line, len(jobs), notes)
 		}
@@ -55,7 +55,7 @@ func TestDebianSyntaxErrorSkipsFile(t *testing.T) {
 func TestOnlyUnterminatedEntrySkipsDebianFile(t *testing.T) {
 	for lastLine, wantJobs := range map[string]int{"": 1, " \t": 1, "# end": 1, "  # end": 1, "@daily root x": 0} {
 		source := Source{Name: "tab", Path: "/copy/a", InCronDir: true, Text: []byte("@daily root /a\n" + lastLine)}
-		if jobs, notes := Convert([]Source{source}, Options{Cron: Debian, System: true}); len(jobs) != wantJobs {
+		if jobs, notes := Convert([]Source{source}, Options{Cron: Debian, HasUserColumn: true}); len(jobs) != wantJobs {
 			t.Errorf("last line %q: got %d jobs, want %d; notes: %v", lastLine, len(jobs), wantJobs, notes)
 		}
 	}
@@ -69,11 +69,11 @@ func TestUncertainDebianSyntaxErrorOnlyWarns(t *testing.T) {
 		opts        Options
 		wantWarning bool
 	}{
-		{badLine, false, Options{Cron: Debian, System: true}, true},
-		{badLine, true, Options{Guess: Debian, System: true}, true},
-		{badLine, true, Options{Cron: Cronie, System: true}, false},
-		{"MAILTO=", true, Options{Cron: Debian, System: true}, true},
-		{"@daily php cron.php", true, Options{Cron: Debian, System: true}, true},
+		{badLine, false, Options{Cron: Debian, HasUserColumn: true}, true},
+		{badLine, true, Options{FallbackCron: Debian, HasUserColumn: true}, true},
+		{badLine, true, Options{Cron: Cronie, HasUserColumn: true}, false},
+		{"MAILTO=", true, Options{Cron: Debian, HasUserColumn: true}, true},
+		{"@daily php cron.php", true, Options{Cron: Debian, HasUserColumn: true}, true},
 		{"@daily /bin/x all\n@daily root /y", true, Options{Cron: Debian}, true},
 	} {
 		jobs, notes := convertWithValidJob(tc.line, tc.inCronDir, tc.opts)
@@ -92,7 +92,7 @@ func TestTextAfterTimeFieldIsReportedAsDebianReadsIt(t *testing.T) {
 		"*/5/2 * * * *":    "*/5",
 		"1,2#3,99 * * * *": "1,2",
 	} {
-		jobs, notes := convertWithValidJob(expr+" root x", true, Options{Cron: Debian, System: true})
+		jobs, notes := convertWithValidJob(expr+" root x", true, Options{Cron: Debian, HasUserColumn: true})
 		if len(jobs) != 1 || strings.Contains(notes, "never ran") ||
 			!strings.Contains(notes, fmt.Sprintf("reads the field as %q", want)) {
 			t.Errorf("%s: got %d jobs and notes %s, want the field read as %q", expr, len(jobs), notes, want)

@@ -32,7 +32,7 @@ func (r *crontabParser) detectCronFlavor(lines []string) {
 		}
 	}
 
-	r.flavor = r.opts.Guess // the flavor to assume if detection fails
+	r.flavor = r.opts.FallbackCron // the flavor to assume if detection fails
 	r.flavorCertain = false
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func convertPersonal(text string) ([]Job, []Note) {
-	return Convert([]Source{{Name: "c", Machine: "m", Text: []byte(text)}}, Options{Personal: true})
+	return Convert([]Source{{Name: "c", Machine: "m", Text: []byte(text)}}, Options{LacksUserColumn: true})
 }
 
 // Each command is there twice, because a name that is in use takes further words.
@@ -71,7 +71,7 @@ func TestJobOfTenThousandMachinesIsSplit(t *testing.T) {
 		machine := fmt.Sprintf("web-%05d.example.org", i)
 		sources = append(sources, Source{Name: "c", Machine: machine, Text: []byte("@daily backup\n")})
 	}
-	jobs, _ := Convert(sources, Options{Personal: true})
+	jobs, _ := Convert(sources, Options{LacksUserColumn: true})
 	text, err := EncodeYAML(jobs)
 	result := config.Parse([]config.File{{Name: "c.yaml", Data: text}})
 	var machines []string

@@ -27,7 +27,7 @@ func TestLineWithFinalBackslashIsLeftOut(t *testing.T) {
 		{"before a semicolon", `find /srv -exec true {} \;`, Debian, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			jobs, notes := convertLines(t, Options{Personal: true, Cron: tc.cron}, "", "@daily "+tc.command)
+			jobs, notes := convertLines(t, Options{LacksUserColumn: true, Cron: tc.cron}, "", "@daily "+tc.command)
 
 			hasNote := slices.ContainsFunc(notes, func(n Note) bool {
 				return n.Skipped && n.Line == 1 && strings.Contains(n.Text, "backslash")
@@ -60,7 +60,7 @@ func TestCommentsAreKept(t *testing.T) {
 		{"except the column header", "# m h  dom mon dow\tuser command", "", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			jobs, _ := convertLines(t, Options{System: true}, "", tc.above, "0 3 * * * root dump")
+			jobs, _ := convertLines(t, Options{HasUserColumn: true}, "", tc.above, "0 3 * * * root dump")
 
 			if jobs[0].Description != tc.description || strings.Join(jobs[0].Comment, "\n") != tc.comment {
 				t.Errorf("description = %q, comment = %q; want %q and %q",
@@ -160,9 +160,9 @@ func FuzzConvert(f *testing.F) {
 		f.Add([]byte(strings.ReplaceAll(text, "_", odd)), false)
 	}
 	f.Fuzz(func(t *testing.T, text []byte, isDebian bool) {
-		opts := Options{Guess: Cronie}
+		opts := Options{FallbackCron: Cronie}
 		if isDebian {
-			opts.Guess = Debian
+			opts.FallbackCron = Debian
 		}
 
 		jobs, _ := Convert([]Source{{Name: "c", Machine: "m", Text: text}}, opts)

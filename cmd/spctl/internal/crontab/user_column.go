@@ -60,8 +60,8 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 	dir, file := path.Split(r.src.Path)
 	dir = path.Clean(dir)
 	switch {
-	case r.opts.System || r.opts.Personal:
-		return r.opts.System
+	case r.opts.HasUserColumn || r.opts.LacksUserColumn:
+		return r.opts.HasUserColumn
 	case (dir == "/etc" && file == "crontab") || path.Base(dir) == "cron.d":
 		return true
 	case slices.Contains(spoolDirs, dir):

@@ -59,7 +59,7 @@ func (j *Job) validate() error {
 	if err != nil {
 		return err
 	}
-	for _, p := range config.Parse([]config.File{{Name: "job.yaml", Data: text}}).CheckAlone().Problems {
+	for _, p := range config.Parse([]config.File{{Name: "job.yaml", Data: text}}).CheckWithoutCluster().Diagnostics {
 		if p.Level == config.LevelError {
 			return fmt.Errorf("%s: %s", p.Path, p.Message)
 		}

@@ -36,7 +36,9 @@ func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 		}
 		for _, block := range splitIntoCronBlocks(t.times) {
 			s := p.buildJobSchedule(t, block)
-			opts := cronexpr.Options{Location: p.location, Or: s.dayMatch == "or", Every: s.every, Except: s.except}
+			opts := cronexpr.Options{
+				Location: p.location, DayMatchOr: s.dayMatch == "or", Every: s.every, Except: s.except,
+			}
 			_, compiled, err := cronexpr.Parse(s.expr, opts)
 			if err != nil {
 				return nil, err

@@ -34,7 +34,7 @@ func FuzzConvert(f *testing.F) {
 		source := Source{Name: "p.sls", Targets: "web-1", Zone: "Europe/Zurich", Text: text, Master: master}
 		jobs, _, _ := Convert([]Source{source}, Options{Today: today})
 		for _, j := range jobs {
-			options := cronexpr.Options{Or: j.DayMatch == "or", Every: j.Every, Except: j.Except}
+			options := cronexpr.Options{DayMatchOr: j.DayMatch == "or", Every: j.Every, Except: j.Except}
 			if _, _, err := cronexpr.Parse(j.Schedule, options); err != nil {
 				t.Errorf("job %s has an invalid schedule: %v", j.Name, err)
 			}

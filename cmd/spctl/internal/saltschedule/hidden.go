@@ -74,8 +74,8 @@ type UnlistedScheduleDetails struct {
 	Order []string `json:"order"`
 	// MissingFunctions lists the scheduled functions that the minion lacks.
 	MissingFunctions []string `json:"missing"`
-	// Whens maps the names that an entry's "when" key can use, such as "tea time", to their times.
-	Whens map[string]any `json:"whens"`
+	// NamedTimes maps the names that an entry's "when" key can use, such as "tea time", to their times.
+	NamedTimes map[string]any `json:"whens"`
 	// Commands limits the shell commands that the minion may run.
 	Commands commandPolicy `json:"commands"`
 }
@@ -107,7 +107,7 @@ func (d UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 // returns false if the entry has no list of minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	for _, minion := range e.targets.minions {
-		details := e.src.Hidden[minion]
+		details := e.src.UnlistedDetails[minion]
 		if details.Fields == nil { // the template always sets Fields, so this minion has not answered
 			return false
 		}

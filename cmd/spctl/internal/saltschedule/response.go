@@ -27,8 +27,8 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 		_, isText := response.(string)
 
 		// The methods that read this minion's entries use these two fields.
-		r.keysSorted = isText                  // Salt sorts the keys when it formats a schedule as YAML text
-		r.minionDetails = r.src.Hidden[minion] // what schedule.list doesn't show, from a separate query
+		r.keysSorted = isText                           // Salt sorts the keys when it formats a schedule as YAML text
+		r.minionDetails = r.src.UnlistedDetails[minion] // what schedule.list doesn't show, from a separate query
 		if r.minionDetails.PillarFailed {
 			r.addSkipNote("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
 		}
@@ -149,7 +149,7 @@ func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[str
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null. So if
 	// "enabled" is missing, it was null.
 	_, hasSaved := printed["saved"] // a key that schedule.list adds
-	isKnownScheduleListOutput := hasSaved || r.src.Listed
+	isKnownScheduleListOutput := hasSaved || r.src.IsScheduleList
 	if isKnownScheduleListOutput && !e.has("enabled") {
 		e.fields["enabled"] = nil
 	}

@@ -35,11 +35,11 @@ type Source struct {
 	Rendered bool
 	// SaltFile is true if the file's name shows that it is a pillar, state or configuration file.
 	SaltFile bool
-	// Listed is true if the text is known to be the output of schedule.list.
-	Listed bool
-	// Hidden holds the details that schedule.list doesn't show, by minion, if the text is that function's output. They
-	// come from each minion's response to [MinionDetailsTemplate].
-	Hidden map[string]UnlistedScheduleDetails
+	// IsScheduleList is true if the text is known to be the output of schedule.list.
+	IsScheduleList bool
+	// UnlistedDetails holds the details that schedule.list doesn't show, by minion, if the text is that function's
+	// output. They come from each minion's response to [MinionDetailsTemplate].
+	UnlistedDetails map[string]UnlistedScheduleDetails
 }
 
 // Options holds the conversion settings that can't be derived from the sources.

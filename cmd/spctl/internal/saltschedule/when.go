@@ -112,7 +112,7 @@ func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 	}
 	whens, ok := asMap(parent["whens"])
 	if !ok {
-		whens = r.minionDetails.Whens
+		whens = r.minionDetails.NamedTimes
 	}
 	for _, name := range sortedKeys(schedule) {
 		entry, ok := schedule[name].(*orderedMap)

@@ -33,10 +33,11 @@ type ScheduledStart struct {
 
 // Options sets the time range and the tolerance of a comparison.
 type Options struct {
-	// Until is the time of the last tick to compare. Later ticks are ignored, because their runs may not be logged yet.
-	Until time.Time
-	// Begin and End are the period that the logs cover. Nothing is known about ticks outside it.
-	Begin, End time.Time
+	// LastTick is the time of the last tick to compare. Later ticks are ignored, because their runs may not be logged
+	// yet.
+	LastTick time.Time
+	// LogStart and LogEnd are the period that the logs cover. Nothing is known about ticks outside it.
+	LogStart, LogEnd time.Time
 	// LateAfter is how long after its tick a run may start without being reported as late.
 	LateAfter time.Duration
 }
@@ -60,13 +61,13 @@ const (
 // Finding is a problem with one scheduled start of a job, or the same problem with several consecutive starts.
 type Finding struct {
 	Job   string `json:"job"`
-	What  string `json:"what"`  // the problem, such as Missed
-	Times int    `json:"times"` // how often the problem occurred
+	Kind  string `json:"what"`  // the problem, such as Missed
+	Count int    `json:"times"` // how often the problem occurred
 	// First and Last are the times of the first and last affected tick.
 	First time.Time `json:"first"`
 	Last  time.Time `json:"last"`
-	// Late is the longest delay in seconds.
-	Late float64 `json:"late,omitempty"`
+	// MaxDelaySeconds is the longest delay in seconds.
+	MaxDelaySeconds float64 `json:"late,omitempty"`
 
 	lastTickIndex int // index of the last affected tick
 }
@@ -131,10 +132,10 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 	reassignLateRuns(ticks)
 
 	var result Result
-	earliest := opts.Begin.Add(-maxClockSkew)
+	earliest := opts.LogStart.Add(-maxClockSkew)
 	for i := range ticks {
 		dueAt := ticks[i].dueTime()
-		if dueAt.Before(earliest) || dueAt.After(opts.Until) {
+		if dueAt.Before(earliest) || dueAt.After(opts.LastTick) {
 			continue
 		}
 		result.evaluateTick(job, i, &ticks[i], &opts)
@@ -198,7 +199,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 	report := func(what string, late time.Duration) {
 		dueAt := tick.dueTime().UTC()
 		r.addFinding(Finding{
-			Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex,
+			Job: job, Kind: what, Count: 1, First: dueAt, Last: dueAt, MaxDelaySeconds: late.Seconds(),
+			lastTickIndex: tickIndex,
 		})
 	}
 
@@ -234,7 +236,7 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 		}
 	case tick.overlapped:
 		r.Overlapped++
-	case tick.dueTime().After(opts.End):
+	case tick.dueTime().After(opts.LogEnd):
 		r.Unknown++
 	default:
 		report(Missed, noDelay)
@@ -249,10 +251,10 @@ func (r *Result) addFinding(f Finding) {
 		if previous.lastTickIndex < f.lastTickIndex-1 {
 			break // this finding ended before the previous tick
 		}
-		if previous.What == f.What {
-			previous.Times++
+		if previous.Kind == f.Kind {
+			previous.Count++
 			previous.Last = f.Last
-			previous.Late = max(previous.Late, f.Late)
+			previous.MaxDelaySeconds = max(previous.MaxDelaySeconds, f.MaxDelaySeconds)
 			previous.lastTickIndex = f.lastTickIndex
 			return
 		}
@@ -260,11 +262,11 @@ func (r *Result) addFinding(f Finding) {
 	r.Findings = append(r.Findings, f)
 }
 
-// CountProblem returns how many times the given problem occurred.
-func (r *Result) CountProblem(what string) (n int) {
+// CountKind returns how many times the given problem occurred.
+func (r *Result) CountKind(what string) (n int) {
 	for i := range r.Findings {
-		if r.Findings[i].What == what {
-			n += r.Findings[i].Times
+		if r.Findings[i].Kind == what {
+			n += r.Findings[i].Count
 		}
 	}
 	return n
@@ -273,8 +275,8 @@ func (r *Result) CountProblem(what string) (n int) {
 // MaxDelay returns the longest delay of any late run, or 0 if no run was late.
 func (r *Result) MaxDelay() (longest time.Duration) {
 	for i := range r.Findings {
-		if f := &r.Findings[i]; f.What == Late {
-			longest = max(longest, time.Duration(f.Late*float64(time.Second)))
+		if f := &r.Findings[i]; f.Kind == Late {
+			longest = max(longest, time.Duration(f.MaxDelaySeconds*float64(time.Second)))
 		}
 	}
 	return longest

@@ -114,12 +114,14 @@ func TestCompare(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			opts := Options{Until: noon.Add(time.Hour), End: noon.Add(3 * time.Minute), LateAfter: 10 * time.Second}
+			opts := Options{
+				LastTick: noon.Add(time.Hour), LogEnd: noon.Add(3 * time.Minute), LateAfter: 10 * time.Second,
+			}
 			result := Compare("j", tc.due, parseEntries(t, tc.entries), opts)
 			var got []string
 			for _, f := range result.Findings {
 				got = append(got,
-					fmt.Sprintf("%d %s", int(f.First.Sub(noon).Minutes()), f.What)+strings.Repeat("+", f.Times-1))
+					fmt.Sprintf("%d %s", int(f.First.Sub(noon).Minutes()), f.Kind)+strings.Repeat("+", f.Count-1))
 			}
 			if s := strings.Join(got, ", "); s != tc.findings || result.Started != tc.made ||
 				result.Overlapped != tc.skipped || result.Unknown != tc.unknown {

@@ -25,8 +25,8 @@ type Table struct {
 	Names      []string
 	// EndsWithRemarks says that the last column holds sentences, which are clear without their header.
 	EndsWithRemarks bool
-	// Optional names the columns that are omitted, in this order, while the table is too wide for the terminal.
-	Optional []string
+	// OptionalColumns names the columns that are omitted, in this order, while the table is too wide for the terminal.
+	OptionalColumns []string
 
 	rows     []*tableRow
 	colorize func(color, text string) string

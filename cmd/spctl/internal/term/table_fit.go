@@ -37,7 +37,7 @@ func (t *Table) fit(maxWidth int) (widths []int, dropped []string) {
 	for !fits(t.requiredWidths()) && len(t.Header) > 1 {
 		t.moveLongestValues(t.requiredWidths())
 	}
-	for _, name := range t.Optional {
+	for _, name := range t.OptionalColumns {
 		if column := slices.Index(t.Header, name); column >= 0 && !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
 			t.removeColumn(column)
 			dropped = append(dropped, name)
@@ -61,7 +61,7 @@ func (t *Table) fit(maxWidth int) (widths []int, dropped []string) {
 func (t *Table) requiredWidths() []int {
 	widths := t.wrappedWidths(minWrapWidth, minRemarkWidth)
 	for column, name := range t.Header {
-		if slices.Contains(t.Optional, name) {
+		if slices.Contains(t.OptionalColumns, name) {
 			widths[column] = -t.columnGap()
 		}
 	}

@@ -60,7 +60,7 @@ var (
 		`|[^ ])[^ ]*(?: [·—])? *`)
 	// brokenColor matches colored text that has a line break in it.
 	brokenColor = regexp.MustCompile(`(\x1b\[[1-9]\d*m)[^\x1b\n]*\n[^\x1b]*`)
-	// quotedSource matches the lines in which config.Format quotes a file.
+	// quotedSource matches the lines in which config.FormatDiagnostics quotes a file.
 	quotedSource = regexp.MustCompile(`^ *\d+ \| `)
 )
 

@@ -26,7 +26,7 @@ func (w *world) configure() {
 		config.Maintenance = model.FileMaintenance{Global: w.chance(30), Machines: machines[:1]}
 	}
 	config.Pushed = w.chance(30)
-	config.From = w.store.View().Revision().Number
+	config.BaseRevision = w.store.View().Revision().Number
 	config.By = pick(w, "", "bob")
 	w.activateJobs(config, w.settings(), slices.DeleteFunc(w.jobs(), func(*model.Job) bool { return w.chance(15) }))
 }
@@ -62,14 +62,14 @@ func (w *world) settings() model.Settings {
 		s.Channels = append(s.Channels, model.Channel{Name: "pager", Kind: model.ChannelWebhook})
 	}
 	if w.has("reminders", 30) {
-		s.Channels[0].Remind = time.Minute
+		s.Channels[0].RemindEvery = time.Minute
 	}
 	if w.has("known_label", 30) {
-		s.Channels[0].KnownLabel = true
+		s.Channels[0].LabelsKnownFailures = true
 	}
-	s.Resources = map[string]model.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
+	s.Resources = map[string]model.Resource{"db": {Slots: pick(w, 1, 2)}, "disk": {Slots: 1, PerMachine: true}}
 	if w.has("limit on all jobs", 10) {
-		s.Resources["*"] = model.Resource{Most: 2, Each: w.chance(30)}
+		s.Resources["*"] = model.Resource{Slots: 2, PerMachine: w.chance(30)}
 	}
 	if w.has("min_voters", 20) {
 		s.MinVoters = 2
@@ -92,9 +92,9 @@ func (w *world) jobs() []*model.Job {
 			*a = changed
 		}
 	}
-	if a.Schedule.Written == "" && w.has("list of schedules", 20) {
+	if a.Schedule.AsWritten == "" && w.has("list of schedules", 20) {
 		a.Schedule.Min = "0-29"
-		a.Schedule.More = pick(w, "* 30-59 * * * * *", "* 30-44 * * * * *\n* 45-59 * * * * *")
+		a.Schedule.ExtraEntries = pick(w, "* 30-59 * * * * *", "* 30-44 * * * * *\n* 45-59 * * * * *")
 	}
 	jobs := []*model.Job{a}
 
@@ -102,7 +102,7 @@ func (w *world) jobs() []*model.Job {
 		b := newJob("b")
 		b.After, b.Notify, b.AllowOverlap = "a", []string{"ops"}, w.has("followers overlap", 50)
 		if w.has("followers wait", 30) && !b.AllowOverlap {
-			b.Queue = model.QueueWait
+			b.OverlapAction = model.QueueWait
 		}
 		if w.has("after all", 25) {
 			b.After, b.AfterAll = "", []string{"a", "d"}
@@ -129,7 +129,7 @@ func newJob(name string) *model.Job {
 	return &model.Job{
 		Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob", OutputLimit: 8,
 		Schedule:   model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		UseWrapper: true, Start: model.StartClaim,
+		UseWrapper: true, StartMode: model.StartClaim,
 	}
 }
 
@@ -149,9 +149,9 @@ var jobOptions = []struct {
 		j.OutputLimit = 1 << 20
 	}},
 	{"written keys", 70, func(w *world, j *model.Job) {
-		j.Written = json.RawMessage(pick(w, `{"command":"a"}`, `{"command":"b"}`, `{"command":"a","user":"u"}`))
+		j.AsWritten = json.RawMessage(pick(w, `{"command":"a"}`, `{"command":"b"}`, `{"command":"a","user":"u"}`))
 	}},
-	{"schedule: never", 15, func(_ *world, j *model.Job) { j.Schedule = model.Schedule{Written: "never"} }},
+	{"schedule: never", 15, func(_ *world, j *model.Job) { j.Schedule = model.Schedule{AsWritten: "never"} }},
 	{"timeout", 40, func(_ *world, j *model.Job) { j.Timeout = 30 * time.Second }},
 	{"notify_output", 20, func(_ *world, j *model.Job) { j.NotifyOutput = j.Notify }},
 	{"notify_after", 25, func(_ *world, j *model.Job) { j.NotifyAfter = 2 }},
@@ -159,22 +159,22 @@ var jobOptions = []struct {
 	{"allow_overlap", 25, func(_ *world, j *model.Job) { j.AllowOverlap = true }},
 	{"overlap: machine", 20, func(_ *world, j *model.Job) {
 		if !j.MayOverlap() {
-			j.Overlap = model.OverlapMachine
+			j.OverlapScope = model.OverlapMachine
 		}
 	}},
 	{"overlap: wait or replace", 50, func(w *world, j *model.Job) {
 		if !j.MayOverlap() {
-			j.Queue = pick(w, model.QueueWait, model.QueueReplace)
+			j.OverlapAction = pick(w, model.QueueWait, model.QueueReplace)
 		}
 	}},
 	{"number_of_targets", 25, func(w *world, j *model.Job) { j.NumberOfTargets = pick(w, 1, 2) }},
 	{"batch_size", 20, func(w *world, j *model.Job) { j.Batch.Size = pick(w, 1, 2) }},
-	{"stop_after_failures", 50, func(_ *world, j *model.Job) { j.StopAfter.Machines = min(j.Batch.Size, 1) }},
+	{"stop_after_failures", 50, func(_ *world, j *model.Job) { j.StopAfterFailures.Machines = min(j.Batch.Size, 1) }},
 	{"retry", 60, func(w *world, j *model.Job) {
-		j.Retry = model.Retry{Times: pick(w, 1, 2), Delay: pick(w, 0, 10*time.Second), Lost: w.chance(50)}
+		j.Retry = model.Retry{Times: pick(w, 1, 2), Delay: pick(w, 0, 10*time.Second), IncludesLost: w.chance(50)}
 	}},
-	{"unreachable", 25, func(w *world, j *model.Job) { j.Unreachable = pick(w, 4000, model.FullShare) }},
-	{"success", 15, func(_ *world, j *model.Job) { j.Success = 5000 }},
+	{"unreachable", 25, func(w *world, j *model.Job) { j.MaxUnreachable = pick(w, 4000, model.FullShare) }},
+	{"success", 15, func(_ *world, j *model.Job) { j.MinSuccess = 5000 }},
 	{"splay", 15, func(_ *world, j *model.Job) { j.Splay = 5 * time.Second }},
 	{"start_within", 20, func(_ *world, j *model.Job) { j.StartWithin = 10 * time.Second }},
 	{"uses", 25, func(w *world, j *model.Job) {

@@ -33,7 +33,7 @@ func (w *world) step() {
 	}
 	w.fireTimers()
 	w.reportProblems()
-	w.store.View().Unfinished(func(r *model.Run) bool {
+	w.store.View().UnfinishedRuns(func(r *model.Run) bool {
 		w.advanceRun(r.Num)
 		return true
 	})
@@ -62,7 +62,7 @@ func (w *world) tick(job string) {
 		if w.has("recoveries", 50) && w.chance(40) {
 			earlier.Skip = model.SkipRecovered
 		}
-		earlier.Last, earlier.Count = earlier.Tick+1, 2
+		earlier.LastTick, earlier.Count = earlier.Tick+1, 2
 		claims = pick(w, []model.Claim{earlier}, []model.Claim{earlier, claim})
 	}
 	w.apply(&fsm.ClaimRuns{Claims: claims})
@@ -75,7 +75,7 @@ func (w *world) fireTimers() {
 	if due, _ := w.store.View().DuePlannedStarts(w.now, 9); len(due) > 0 {
 		w.apply(&fsm.StartPlanned{IDs: due})
 	}
-	if due, _ := w.store.View().Retries(w.now, 9); len(due) > 0 {
+	if due, _ := w.store.View().DueRetries(w.now, 9); len(due) > 0 {
 		w.apply(&fsm.RetryRuns{Runs: due})
 	}
 	if overdue := alerts.OverdueRuns(w.store.View(), time.UnixMilli(w.now)); overdue != nil {
@@ -95,11 +95,11 @@ func (w *world) advanceRun(num uint64) {
 		return
 	}
 	job, _ := view.Definition(r.Digest)
-	deadline, reason := view.StartBy(num)
+	deadline, reason := view.StartDeadline(num)
 	isLate := deadline != 0 && w.now >= deadline
 
 	switch {
-	case view.Held(num) != nil:
+	case view.BlockingRun(num) != nil:
 		if isLate {
 			w.apply(&fsm.EndRun{Run: num, State: model.RunLaunchFailed, Text: reason})
 		}
@@ -143,12 +143,12 @@ func (w *world) setTargets(r *model.Run, job *model.Job) {
 		return
 	}
 
-	c := &fsm.SetTargets{Run: r.Num, Attempt: w.newID(), Last: true, Machines: slices.Clone(machines)}
+	c := &fsm.SetTargets{Run: r.Num, ListID: w.newID(), Last: true, Machines: slices.Clone(machines)}
 	switch {
 	case len(r.Machines) > 0:
 		c.Machines = slices.Clone(r.Machines)
 		if w.has("machines leave", 50) && !slices.Contains(r.Machines, "m3") {
-			c.Left = []string{"m3"}
+			c.DepartedMachines = []string{"m3"}
 		}
 	case r.Job != "a":
 		c.Machines = c.Machines[:1]
@@ -160,7 +160,7 @@ func (w *world) setTargets(r *model.Run, job *model.Job) {
 			c.Machines[i], c.Machines[j] = c.Machines[j], c.Machines[i]
 		})
 		if w.has("machines down", 60) && w.chance(40) {
-			c.Down = pick(w, []int{0}, []int{1}, []int{0, 1, 2})
+			c.DownIndexes = pick(w, []int{0}, []int{1}, []int{0, 1, 2})
 		}
 	}
 	c.Launch = job.UseWrapper && job.Splay == 0 && len(job.Uses) == 0 && w.chance(70)
@@ -169,7 +169,7 @@ func (w *world) setTargets(r *model.Run, job *model.Job) {
 
 func (w *world) canLaunch(r *model.Run) bool {
 	view := w.store.View()
-	usesResources, hasSlot := len(view.UsesOf(r.Num)) > 0, view.FindsPlace(r.Num)
+	usesResources, hasSlot := len(view.ResourcesOfRun(r.Num)) > 0, view.HasFreeSlot(r.Num)
 	switch {
 	case r.Counts[model.Launched] > 0 || r.Counts[model.Waiting] == 0:
 		return false
@@ -189,7 +189,7 @@ func (w *world) advanceMachine() {
 	view.Runs(0, func(r *model.Run) bool {
 		view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 			isActive := !t.State.Final() && t.State != model.Waiting
-			if isActive || t.Won && !t.Done && w.chance(15) {
+			if isActive || t.HasGrantHolder && !t.HasWrapperResult && w.chance(15) {
 				open = append(open, t)
 			}
 			return true
@@ -218,9 +218,9 @@ func (w *world) startCommand(t model.Target) {
 	t.Nonce = model.Nonce{1}
 	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b"}
 	if w.chance(97) {
-		wrapper.InitStart = "1"
+		wrapper.PID1Start = "1"
 	}
-	ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
+	ask := &fsm.StartTarget{Request: model.GrantRequest{Wrapper: wrapper, Ref: t.Ref, Nonce: t.Nonce, RequestNum: 1}}
 	started := model.Update{Kind: model.UpdateStarted}
 	if w.has("durations", 50) {
 		started.AtMillis = pick[uint64](w, 0, 0, 7000)
@@ -235,10 +235,10 @@ func (w *world) startCommand(t model.Target) {
 			w.apply(ask)
 		}
 	case w.chance(3):
-		w.apply(&fsm.RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: t.Ref, Text: "held"}})
+		w.apply(&fsm.RefuseLock{Refusal: model.LockRefusal{Wrapper: wrapper, Ref: t.Ref, Text: "held"}})
 	case w.chance(4): // two hosts have the same name
 		second := *ask
-		second.Ask.Nonce, second.Ask.Sight.BootID = model.Nonce{2}, "other"
+		second.Request.Nonce, second.Request.Wrapper.BootID = model.Nonce{2}, "other"
 		w.apply(ask, ask, &second)
 	case w.chance(8):
 		w.apply(ask)
@@ -255,7 +255,7 @@ func (w *world) continueCommand(t model.Target) {
 		w.apply(endTarget(t, model.Lost))
 	case w.has("reboots", 40) && w.chance(25):
 		w.apply(endTarget(t, model.Failed))
-	case t.Back && w.chance(30): // silent again
+	case t.Reconnected && w.chance(30): // silent again
 		w.apply(endTarget(t, t.State))
 	case t.State.Final() && w.chance(40):
 		w.apply(report(t, model.Update{Kind: model.UpdateStarted}))
@@ -264,7 +264,7 @@ func (w *world) continueCommand(t model.Target) {
 			model.Update{Kind: model.UpdateSoftTimeout},
 			model.Update{Kind: model.UpdateRemark, Text: "remark"},
 			model.Update{Kind: model.UpdateDeclined, Cause: pick(w, model.EndExit, model.EndKill)},
-			model.Update{Kind: model.UpdateSkip, Seq: t.NextSeq, Covers: 2, Skipped: 7},
+			model.Update{Kind: model.UpdateSkip, Seq: t.NextSeq, SeqSpan: 2, SkippedBytes: 7},
 			model.Update{Kind: model.UpdateOutput, Seq: t.NextSeq + 1},
 			model.Update{Kind: model.UpdateOutput, Seq: t.NextSeq, Data: make([]byte, 30)},
 		)))

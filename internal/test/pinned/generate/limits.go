@@ -17,7 +17,7 @@ func (w *world) exceedLimits() {
 	w.repeatManyCommands()
 
 	var commands []fsm.Command
-	for i := range fsm.MaxBlockedMachines + 1 {
+	for i := range fsm.MaxMachinesWithUnreachedGateways + 1 {
 		commands = append(commands, &fsm.SetUnreachedGateways{Machine: fmt.Sprint(i), URLs: []string{"wss://b"}})
 	}
 	w.apply(commands...)
@@ -32,7 +32,7 @@ func (w *world) editManyJobs() {
 			job := newJob(fmt.Sprintf("j%02d", i))
 			job.Group = "many"
 			job.Notify = []string{"ops"}
-			job.Written = must(json.Marshal(written))
+			job.AsWritten = must(json.Marshal(written))
 			jobs = append(jobs, job)
 		}
 		w.activateJobs(&fsm.ApplyConfig{}, model.DefaultSettings(), jobs)
@@ -40,8 +40,10 @@ func (w *world) editManyJobs() {
 }
 
 func (w *world) failOnManyMachines() {
-	started, _ := w.apply(&fsm.StartRun{Request: model.StartRequest{Job: "j00", Key: "many"}}).(fsm.RunStarted)
-	targets := &fsm.SetTargets{Run: started.Run, Attempt: "1", Last: true}
+	started, _ := w.apply(&fsm.StartRun{Request: model.StartRequest{
+		Job: "j00", IdempotencyKey: "many",
+	}}).(fsm.RunStarted)
+	targets := &fsm.SetTargets{Run: started.Run, ListID: "1", Last: true}
 	ends := &fsm.EndTargets{Run: started.Run}
 	for i := range uint32(25) {
 		targets.Machines = append(targets.Machines, fmt.Sprint("x", i))
@@ -60,7 +62,7 @@ func (w *world) repeatManyCommands() {
 	const firstID = 10_000
 	var requests []request
 	for i := range 1100 {
-		var command fsm.Command = &fsm.SetLaunchKey{Key: "k1"}
+		var command fsm.Command = &fsm.SetLaunchKey{KeyID: "k1"}
 		if i >= 1000 {
 			window := model.Window{Scope: model.ScopeMachine, Name: "m9", Reason: strings.Repeat("r", 950+i)}
 			command = &fsm.SetWindow{Window: window}

@@ -25,7 +25,9 @@ func (w *world) operate() {
 		w.configure()
 	case n < 65:
 	case n < 72 && w.has("known failures", 60):
-		w.applyAsUser(&fsm.MarkKnown{Job: "a", Remark: "disk", Off: w.chance(25), ForMillis: pick[int64](w, 0, 9000)})
+		w.applyAsUser(&fsm.MarkKnown{
+			Job: "a", Remark: "disk", Unmark: w.chance(25), ForMillis: pick[int64](w, 0, 9000),
+		})
 	case n < 72:
 	case n < 82 && w.has("retention", 25):
 		w.retain()
@@ -46,7 +48,7 @@ func (w *world) operate() {
 
 func (w *world) startManually() {
 	request := model.StartRequest{
-		Job: pick(w, "a", "a", "a", "a", "a", "b"), Key: pick(w, w.newID(), w.newID(), w.newID(), "shared"),
+		Job: pick(w, "a", "a", "a", "a", "a", "b"), IdempotencyKey: pick(w, w.newID(), w.newID(), w.newID(), "shared"),
 		Machines: pick(w, nil, nil, machines[:1], machines[1:2], machines[:2]),
 	}
 	if r := w.pickRun(); r.ID != "" && w.chance(30) {
@@ -76,14 +78,14 @@ func (w *world) changeWindow() {
 	window := pick(w,
 		model.Window{Scope: model.ScopeMachine, Name: "m1"},
 		model.Window{Scope: model.ScopeMachine, Name: "m2"},
-		model.Window{Scope: model.ScopeMachine, Name: "m*", Pattern: true},
+		model.Window{Scope: model.ScopeMachine, Name: "m*", IsPattern: true},
 		model.Window{Scope: model.ScopeJob, Name: pick(w, "a", "a", "b")},
 		model.Window{Scope: model.ScopeJob, Name: pick(w, "a", "a", "b"), Pause: true},
 		pick(w, model.Window{Scope: model.ScopeAll}, model.Window{Scope: model.ScopeGroup, Name: "g"}),
 	)
 	window.UntilMillis = w.now + pick[int64](w, 15_000, 40_000)
 	switch n := w.random.IntN(100); {
-	case n < 60 && !window.Pattern:
+	case n < 60 && !window.IsPattern:
 		w.applyAsUser(&fsm.SetWindow{Window: window})
 	case n < 75:
 		if w.chance(50) {
@@ -103,9 +105,9 @@ func (w *world) retain() {
 	w.now += pick[int64](w, 1000, 1800_000, 7200_000, 90_000_000)
 	var rounds []fsm.Command
 	for i := range pick[uint64](w, 1, 8) {
-		round := &fsm.Retain{Round: w.store.View().NextRetentionNumber() + i}
+		round := &fsm.Retain{Round: w.store.View().NextRetentionRound() + i}
 		if w.has("small disk", 30) {
-			round.Output = 10
+			round.MaxOutputBytes = 10
 		}
 		rounds = append(rounds, round)
 	}
@@ -167,7 +169,7 @@ func (w *world) restoreNewerBackup() {
 
 func (w *world) backUp() (parts []fsm.RestorePart) {
 	var file bytes.Buffer
-	must(w.store.WriteBackup(&file, backup.Metadata{Output: w.chance(50)}))
+	must(w.store.WriteBackup(&file, backup.Metadata{WithOutput: w.chance(50)}))
 	_, _, err := backup.Read(&file, func(kind backup.PartKind, body []byte) error {
 		parts = append(parts, fsm.RestorePart{Part: len(parts), Kind: kind, Data: slices.Clone(body)})
 		return nil
@@ -184,7 +186,7 @@ func (w *world) restore(parts []fsm.RestorePart) {
 		part.ID = id
 		w.apply(&part)
 	}
-	w.apply(&fsm.Restore{ID: id, Parts: len(parts), Foreign: w.features["foreign backups"]})
+	w.apply(&fsm.Restore{ID: id, Parts: len(parts), AllowOtherCluster: w.features["foreign backups"]})
 	w.apply(&fsm.LiftWindow{Scope: model.ScopeAll})
 }
 
@@ -192,7 +194,7 @@ func (w *world) applyRareCommand() {
 	exec := newJob(model.ExecJob)
 	exec.OneOff, exec.AllowOverlap = true, true
 	runExec := &fsm.RunCommand{
-		Definition: must(exec.Encode()), Request: model.StartRequest{Job: exec.Name, Key: w.newID()},
+		Definition: must(exec.Encode()), Request: model.StartRequest{Job: exec.Name, IdempotencyKey: w.newID()},
 	}
 	token := model.Token{Name: "ann", Role: model.Role(1), Hash: model.Digest{1}}
 	alerts := []model.Alert{{Kind: model.AlertSalt}, {Kind: model.AlertMaintenance, Name: "m1"}}
@@ -210,7 +212,7 @@ func (w *world) applyRareCommand() {
 		alerts[1].Sources = pick(w, []string{"check=disk"}, []string{"check=disk", "node=n"})
 		host = pick(w, "h1", "h2")
 	}
-	lost := []fsm.LostSegment{{No: 900, Last: 900}}
+	lost := []fsm.LostSegment{{FirstNo: 900, LastNo: 900}}
 
 	w.apply(pick(w,
 		[]fsm.Command{runExec},
@@ -219,19 +221,19 @@ func (w *world) applyRareCommand() {
 		}},
 		[]fsm.Command{
 			&fsm.CompactOutput{From: 1, To: 1},
-			&fsm.LoseSegments{Round: pick[uint64](w, 1, 2), Feed: w.chance(50), Segments: lost},
+			&fsm.LoseSegments{Round: pick[uint64](w, 1, 2), InFeed: w.chance(50), Segments: lost},
 		},
 		[]fsm.Command{
 			&fsm.BeginEpoch{Epoch: w.store.View().Epoch() + 1, Reason: "recovered"},
 			&fsm.LiftWindow{Scope: model.ScopeAll},
 		},
 		[]fsm.Command{&fsm.SetAlerts{Alerts: alerts[w.random.IntN(3):]}},
-		[]fsm.Command{&fsm.PullMarks{To: w.now/1000 - 20}},
+		[]fsm.Command{&fsm.PullMarks{RewindToUnix: w.now/1000 - 20}},
 		[]fsm.Command{&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: model.Digest{pick[byte](w, 1, 2)}}},
 		[]fsm.Command{pick[fsm.Command](w,
 			&fsm.SetNode{Node: fsm.NodeRecord{ID: "n", Name: "n", Version: pick(w, "1", "2"), Host: host}},
 			&fsm.ForgetNode{ID: "n"},
-			&fsm.SetLaunchKey{Key: pick(w, "k1", "k2")},
+			&fsm.SetLaunchKey{KeyID: pick(w, "k1", "k2")},
 			&fsm.MoveReader{Reader: model.FeedReader{Name: "notify:ops", Next: w.store.View().NextEventSeq()}},
 		)},
 	)...)

@@ -13,16 +13,16 @@ func addReboot(w *world, j *model.Job) {
 		If: pick(w, "", "needed"), Command: "go down", Check: pick(w, "", "healthy"), Timeout: time.Minute,
 	}
 	j.Batch.Size = pick(w, 1, 2)
-	j.StopAfter.Machines = pick(w, 1, 2)
+	j.StopAfterFailures.Machines = pick(w, 1, 2)
 	if w.has("rollouts on some machines", 30) {
 		j.NumberOfTargets = pick(w, 1, 2)
 		j.CatchUp = 0
 	}
 	j.UseWrapper = true
 	j.AllowOverlap = false
-	j.Overlap = ""
-	if j.Queue == model.QueueReplace {
-		j.Queue = ""
+	j.OverlapScope = ""
+	if j.OverlapAction == model.QueueReplace {
+		j.OverlapAction = ""
 	}
 }
 
@@ -54,15 +54,17 @@ func (w *world) advanceReboot(t model.Target) {
 
 // interruptCommand starts job "d" on the target's machine, asks for the reboot, and then lets that job's command end.
 func (w *world) interruptCommand(rebooting model.Target) {
-	request := model.StartRequest{Job: "d", Key: w.newID(), Machines: []string{rebooting.Machine}}
+	request := model.StartRequest{Job: "d", IdempotencyKey: w.newID(), Machines: []string{rebooting.Machine}}
 	started, _ := w.apply(&fsm.StartRun{Request: request}).(fsm.RunStarted)
 	w.advanceRun(started.Run) // sets the targets
 	w.advanceRun(started.Run) // launches them
 
 	w.store.View().TargetsOf(started.Run, 0, func(t model.Target) bool {
 		t.Nonce = model.Nonce{1}
-		wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
-		ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
+		wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", PID1Start: "1"}
+		ask := &fsm.StartTarget{Request: model.GrantRequest{
+			Wrapper: wrapper, Ref: t.Ref, Nonce: t.Nonce, RequestNum: 1,
+		}}
 		w.apply(ask, report(t, model.Update{Kind: model.UpdateStarted}))
 		w.requestStep(rebooting)
 		w.apply(report(t, model.Update{Kind: model.UpdateResult, Seq: 1, Code: pick(w, 0, 143, 143)}))
@@ -88,13 +90,13 @@ func (w *world) stopRollout(num uint64) {
 }
 
 func (w *world) requestStep(t model.Target) {
-	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", PID1Start: "1"}
 	if t.Reboot.Step >= model.StepBoot || w.chance(8) {
 		wrapper.BootID = pick(w, "b", "next")
-		wrapper.InitStart = pick(w, "1", "2", model.UnknownInitStart)
+		wrapper.PID1Start = pick(w, "1", "2", model.UnknownPID1Start)
 	}
 	nonce := model.Nonce{3, byte(len(w.entries))}
-	ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}}
+	ask := &fsm.StartTarget{Request: model.GrantRequest{Wrapper: wrapper, Ref: t.Ref, Nonce: nonce, RequestNum: 1}}
 	w.apply(pick(w, []fsm.Command{ask}, []fsm.Command{ask, ask})...)
 }
 

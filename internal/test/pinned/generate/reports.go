@@ -13,7 +13,7 @@ import (
 func (w *world) reportProblems() {
 	if w.has("other pacing", 35) {
 		if w.chance(15) {
-			pace := fsm.ReportPace{Millis: w.now, PauseMillis: pick[int64](w, 0, 1000)}
+			pace := fsm.ReportPace{LastMessageMillis: w.now, PauseMillis: pick[int64](w, 0, 1000)}
 			w.apply(&fsm.ReportProblems{Jobs: []fsm.JobReport{{Job: "a", Pace: pace}, {Job: "b"}, {Job: "x"}}})
 		}
 		return

@@ -41,7 +41,7 @@ func WriteSampleBackup(
 	if err := simulateHistory(ctx, store, files, end); err != nil {
 		return err
 	}
-	_, err = store.WriteBackup(w, backup.Metadata{Term: term, Created: end.UnixMilli(), Output: true})
+	_, err = store.WriteBackup(w, backup.Metadata{Term: term, Created: end.UnixMilli(), WithOutput: true})
 	return err
 }
 
@@ -132,10 +132,11 @@ func (s *simulation) applyAction(action sample.UserAction) error {
 		if err != nil {
 			return fmt.Errorf("encode a one-off command: %w", err)
 		}
-		return s.apply(action.Person, &fsm.RunCommand{Definition: encoded, Request: model.StartRequest{Key: key}})
+		return s.apply(action.Person,
+			&fsm.RunCommand{Definition: encoded, Request: model.StartRequest{IdempotencyKey: key}})
 	case action.Start != nil:
 		request := *action.Start
-		request.Key = key
+		request.IdempotencyKey = key
 		return s.apply(action.Person, &fsm.StartRun{Request: request})
 	case action.Window != nil && action.Window.Pause:
 		return s.apply(action.Person, &fsm.SetWindow{Window: *action.Window})

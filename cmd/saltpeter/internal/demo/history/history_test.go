@@ -31,7 +31,7 @@ func playSample(t *testing.T, zoneName, localTime string) *fsm.View {
 		t.Fatal(err)
 	}
 	files := config.Load(dir)
-	if len(files.Problems) > 0 {
+	if len(files.Diagnostics) > 0 {
 		t.Fatalf("the sample configuration has problems:\n%s", files)
 	}
 	store := fsm.New(fsm.Options{FS: outlog.OS(), Dir: t.TempDir()})
@@ -51,14 +51,14 @@ func TestHistoryEndsInTheSameStateAtAnyTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			view := playSample(t, end.zone, end.time)
-			if _, nextRetry := view.Retries(0, 1); view.UnfinishedCount() > 0 || nextRetry != 0 {
+			if _, nextRetry := view.DueRetries(0, 1); view.UnfinishedCount() > 0 || nextRetry != 0 {
 				t.Errorf("unfinished runs = %d, next retry = %d; want none", view.UnfinishedCount(), nextRetry)
 			}
 			var failing []string
 			view.Jobs("", func(job model.JobStatus) bool {
-				if job.LastEnd == nil {
+				if job.StatusRun == nil {
 					t.Errorf("%s has never run", job.Job.Name)
-				} else if job.LastEnd.State != model.RunOK {
+				} else if job.StatusRun.State != model.RunOK {
 					failing = append(failing, job.Job.Name)
 				}
 				return true
@@ -67,8 +67,8 @@ func TestHistoryEndsInTheSameStateAtAnyTime(t *testing.T) {
 			if !slices.Equal(failing, want) {
 				t.Errorf("failing jobs = %v, want %v", failing, want)
 			}
-			view.UnreportedJobs(0, func(u fsm.Unreported) bool {
-				if u.New || u.Ended {
+			view.UnreportedJobs(0, func(u fsm.UnreportedChanges) bool {
+				if u.HasNewProblem || u.HasEndedProblem {
 					t.Errorf("%s has changes that are not reported: %+v", u.Job, u)
 				}
 				return true

@@ -24,7 +24,7 @@ const bootDuration = 70 * time.Second
 // of machines that is ready to start.
 func (s *simulation) advanceRuns() error {
 	view := s.store.View()
-	for run := range view.Unfinished {
+	for run := range view.UnfinishedRuns {
 		job, _ := view.Definition(run.Digest)
 		if run.State == model.RunClaimed { // the run is new, and has no machines yet
 			if err := s.setTargets(run, job); err != nil {
@@ -55,7 +55,7 @@ func (s *simulation) setTargets(run *model.Run, job *model.Job) error {
 	}
 
 	// Attempt is an arbitrary ID for the list. The list is sent in one part, which is thus the last.
-	return s.apply(leaderActor, &fsm.SetTargets{Run: run.Num, Attempt: "1", Last: true, Machines: machines})
+	return s.apply(leaderActor, &fsm.SetTargets{Run: run.Num, ListID: "1", Last: true, Machines: machines})
 }
 
 // launchNextBatch starts the run's next machines, unless they have to wait for the previous batch or for a resource.
@@ -67,7 +67,7 @@ func (s *simulation) launchNextBatch(num uint64, job *model.Job) error {
 	// resource needs a free slot of that resource instead.
 	mayLaunch := run.Counts.Unfinished() == int(run.Counts[model.Waiting])
 	if len(job.Uses) > 0 {
-		mayLaunch = view.FindsPlace(num)
+		mayLaunch = view.HasFreeSlot(num)
 	}
 	if run.State != model.RunRunning || !mayLaunch {
 		return nil
@@ -129,17 +129,17 @@ func (s *simulation) startCommand(launch *model.Launch, i int, job model.Job, st
 
 	// Ask for permission to start, as a wrapper does, and report the start.
 	wrapper := model.WrapperInfo{
-		Launch: launch.ID, Machine: machine, BootID: "sample", InitStart: initStart, Host: machine,
+		Launch: launch.ID, Machine: machine, BootID: "sample", PID1Start: initStart, Host: machine,
 	}
 	const requestNumber = 1
-	request := model.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: requestNumber, Sight: wrapper}
+	request := model.GrantRequest{Ref: ref, Nonce: wrapperNonce, RequestNum: requestNumber, Wrapper: wrapper}
 	started := report(model.Update{Kind: model.UpdateStarted})
-	return s.apply(machine, &fsm.StartTarget{Ask: request}, started)
+	return s.apply(machine, &fsm.StartTarget{Request: request}, started)
 }
 
 func (s *simulation) startDueRetries() error {
 	const maxRuns = 100
-	due, _ := s.store.View().Retries(s.now.UnixMilli(), maxRuns)
+	due, _ := s.store.View().DueRetries(s.now.UnixMilli(), maxRuns)
 	return s.apply(leaderActor, &fsm.RetryRuns{Runs: due})
 }
 

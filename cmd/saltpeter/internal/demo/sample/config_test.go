@@ -22,7 +22,7 @@ func TestJobsCallOnlySimulatedPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := config.Load(dir)
-	if len(files.Problems) > 0 || len(files.Jobs) != 32 || len(files.Settings.LocalMinions) != 20 {
+	if len(files.Diagnostics) > 0 || len(files.Jobs) != 32 || len(files.Settings.LocalMinions) != 20 {
 		t.Fatalf("%d machines, %s; want 20 machines and 32 jobs without problems",
 			len(files.Settings.LocalMinions), files)
 	}
