@@ -167,8 +167,8 @@ type BackupPreview struct {
 	Deletes DeletionEstimate
 }
 
-// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings
-// holds the settings from the nodes' configuration files.
+// PreviewBackup returns what restoring a backup at nowMillis would do, or an error if the backup is damaged or too new.
+// fileSettings holds the settings from the nodes' configuration files.
 func PreviewBackup(chunks [][]byte, fileSettings model.Settings, nowMillis int64) (BackupPreview, error) {
 	packing := defaultRunPackingConfig(nil) // without a spill file, the runs stay in memory
 	ignoreProgress := func() {}

@@ -142,6 +142,17 @@ func newFullHandler(t *testing.T) http.Handler {
 	return s.Handler(server.OriginNetwork)
 }
 
+// Generated clients name their types after the schemas, and the schemas are named after the Go types.
+func TestOpenAPISchemaNamesStay(t *testing.T) {
+	var spec openAPIDoc
+	raw := mustReadBody(t, doRequest(newFullHandler(t), "GET", "/api/v1/openapi.json", ""))
+	if err := json.Unmarshal(raw, &spec); err != nil {
+		t.Fatal(err)
+	}
+	names := slices.Sorted(maps.Keys(spec.Components.Schemas))
+	apitest.AssertGolden(t, "schema-names.golden", []byte(strings.Join(names, "\n")+"\n"))
+}
+
 // TestResponsesMatchOpenAPI calls every route in /api/v1/openapi.json and validates the response against its schema.
 // Keys that the schema does not list are errors.
 func TestResponsesMatchOpenAPI(t *testing.T) {
