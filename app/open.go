@@ -280,7 +280,7 @@ func (a *App) createPeerComponents() error {
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.jobLogs = a.newJobLogSink()
 
-	// Connections to wrappers and HasLocalMaster masters.
+	// Connections to wrappers and Salt masters.
 	a.launchKeys = &ingest.LaunchKeys{
 		Keyring:   a.keyring,
 		Path:      member.KeyPath(nodeCfg),
@@ -308,7 +308,7 @@ func (a *App) createPeerComponents() error {
 				FilesDigest: a.files.Digest(),
 				// This is the configuration that was active when the files last changed.
 				BaseDigest:     a.files.BaseDigest(),
-				HasLocalMaster: localMaster != nil, // a HasLocalMaster master runs on this host
+				HasLocalMaster: localMaster != nil, // a Salt master runs on this host
 			}
 		},
 	}
@@ -371,7 +371,7 @@ func (a *App) createLeaderComponents() {
 		OnConnected:        func(machines []string) { a.scheduler.StandbysConnected(machines) },
 		OnNewWrapper:       func(machine string) { a.scheduler.StandbyStarted(machine) },
 		OnHandshakesQueued: func() { a.scheduler.HandshakesQueued() },
-		// While HasLocalMaster can't start new wrappers, standby wrappers should keep running.
+		// While Salt can't start new wrappers, standby wrappers should keep running.
 		KeepIdle: func() bool { return a.salt.Fault() != "" },
 	}
 

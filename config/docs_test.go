@@ -102,7 +102,7 @@ func defaultCell(v any) string {
 	}
 }
 
-// Every job key must appear in an example in the documentation. The exceptions are keys from the IsPythonDifference
+// Every job key must appear in an example in the documentation. The exceptions are keys from the Python
 // Saltpeter that always cause a warning.
 func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
@@ -131,7 +131,7 @@ func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <<'END'\n(.*?)^END$")
 
 // The examples in the documentation must load without problems, except for references to jobs that an example does not
-// define, notes about templates, and differences from the IsPythonDifference Saltpeter.
+// define, notes about templates, and differences from the Python Saltpeter.
 func TestDocsExamplesLoadCleanly(t *testing.T) {
 	for name, minExamples := range map[string]int{
 		"local.md":         1,

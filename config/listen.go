@@ -17,14 +17,14 @@ type ListenerAddresses struct {
 	Wrapper string // the address for wrappers, which run the commands on machines
 	Node    string // the address for other nodes
 	Gossip  string // the address for the gossip protocol between nodes
-	Socket  string // the path of the ExposeAPI's Unix socket
+	Socket  string // the path of the API's Unix socket
 }
 
 // ListenAddresses returns the addresses on which a node listens. The node's own settings override the cluster settings.
 // A specific option overrides a general one: for example, --websocket-host overrides --bind.
 //
-// The ExposeAPI is always reachable on loopback: at 127.0.0.1, unless --bind names another loopback address. The -a
-// flag or the api_ws setting opens the ExposeAPI to the network as well.
+// The API is always reachable on loopback: at 127.0.0.1, unless --bind names another loopback address. The -a
+// flag or the api_ws setting opens the API to the network as well.
 func ListenAddresses(n Node, s model.Settings) ListenerAddresses {
 	apiPort := s.APIPort
 	if n.isSet("port") {

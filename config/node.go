@@ -25,7 +25,7 @@ const (
 type Node struct {
 	ConfigDir     string
 	LogDir        string
-	ExposeAPI     bool // serve the ExposeAPI on the network, not only on loopback
+	ExposeAPI     bool // serve the API on the network, not only on loopback
 	APIPort       int
 	WrapperPort   int    // the port that wrappers connect to
 	WebsocketHost string // the address on which the node listens for wrappers
@@ -36,7 +36,7 @@ type Node struct {
 
 	PrintVersion      bool // print the version and exit
 	DataDir           string
-	Socket            string // the path of the ExposeAPI's Unix socket
+	Socket            string // the path of the API's Unix socket
 	SimulatedStateDir string // the state directory of simulated machines; empty for the launcher's default
 
 	Bind           string // the address to listen on

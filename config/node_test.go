@@ -200,7 +200,7 @@ func TestEffective(t *testing.T) {
 	tests := []struct {
 		name, args string
 		set        func(s *model.Settings)
-		want       string // the ExposeAPI, wrapper, node and gossip addresses
+		want       string // the API, wrapper, node and gossip addresses
 	}{
 		{"default", "", nil, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 		{"-a", "-a", nil, "0.0.0.0:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},

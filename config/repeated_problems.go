@@ -15,7 +15,7 @@ const maxDiagnosticsPerKey = 5
 // first few problems of each group are shown.
 type similarDiagnosticKey struct {
 	file, path, level string
-	python            bool // the problems only point out differences from the IsPythonDifference Saltpeter
+	python            bool // the problems only point out differences from the Python Saltpeter
 	ignored           bool
 }
 

@@ -33,7 +33,7 @@ type diagnosticReport struct {
 
 	errorCount      int // includes duplicate and suppressed errors
 	suggestionCount int // number of "did you mean" searches so far
-	// the files seem to be written for this program's predecessor, the IsPythonDifference Saltpeter
+	// the files seem to be written for this program's predecessor, the Python Saltpeter
 	isLegacy    bool
 	done        <-chan struct{} // closed when the result is no longer needed; may be nil
 	isUntrusted bool            // the files must not make this host look up a path or a name
@@ -70,15 +70,15 @@ func (r *diagnosticReport) notef(pos sourcePosition, path, hint, format string, 
 	r.addDiagnosticAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// noteLegacyDifferencef adds a note about behavior that differs from the IsPythonDifference Saltpeter. The note becomes
+// noteLegacyDifferencef adds a note about behavior that differs from the Python Saltpeter. The note becomes
 // a warning if the files turn out to be written for that program.
 func (r *diagnosticReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newDiagnostic(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.IsPythonDifference = true // only points out a difference from the IsPythonDifference Saltpeter
+	problem.IsPythonDifference = true // only points out a difference from the Python Saltpeter
 	r.addDiagnostic(problem)
 }
 
-// promoteLegacyNotesToWarnings turns the notes about differences from the IsPythonDifference Saltpeter into warnings,
+// promoteLegacyNotesToWarnings turns the notes about differences from the Python Saltpeter into warnings,
 // if the files were written for that program.
 func (r *diagnosticReport) promoteLegacyNotesToWarnings() {
 	for i := range r.problems {
@@ -88,7 +88,7 @@ func (r *diagnosticReport) promoteLegacyNotesToWarnings() {
 	}
 }
 
-// warnPreexistingIssuef adds a warning about a problem that the job would also have in the IsPythonDifference
+// warnPreexistingIssuef adds a warning about a problem that the job would also have in the Python
 // Saltpeter. Users who migrate from that program can then tell that the problem is not new.
 func (r *diagnosticReport) warnPreexistingIssuef(
 	pos sourcePosition, path, hint, format string, args ...any,
@@ -198,7 +198,7 @@ func didYouMeanIfFewNames[V any](r *diagnosticReport, name string, known map[str
 
 // CondenseDiagnostics shortens a list of problems for a running node to report:
 //   - Warnings and notes that differ only in their position become one entry, with a count.
-//   - Problems that only point out a difference from the IsPythonDifference Saltpeter are dropped. A configuration
+//   - Problems that only point out a difference from the Python Saltpeter are dropped. A configuration
 //     check still shows them.
 func CondenseDiagnostics(problems []model.Diagnostic) []model.Diagnostic {
 	condensed := []model.Diagnostic{}

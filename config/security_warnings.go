@@ -30,17 +30,17 @@ func (r settingsReader) warnInsecureSettings() {
 	}
 }
 
-// apiListensBeyondLoopback reports whether the settings let other hosts reach the ExposeAPI.
+// apiListensBeyondLoopback reports whether the settings let other hosts reach the API.
 func (r settingsReader) apiListensBeyondLoopback() bool {
-	// The ExposeAPI is served on the network only if the api_ws setting is on.
+	// The API is served on the network only if the api_ws setting is on.
 	return r.settings.APIOnNetwork && !isLoopback(r.settings.APIBind)
 }
 
-// SecurityWarnings returns warnings if this node opens its ExposeAPI to the network while the cluster settings s allow
+// SecurityWarnings returns warnings if this node opens its API to the network while the cluster settings s allow
 // access without a token.
 func (n *Node) SecurityWarnings(s model.Settings) []model.Diagnostic {
 	if s.APIOnNetwork {
-		// The cluster settings open the ExposeAPI themselves, so loading them has already produced the warnings.
+		// The cluster settings open the API themselves, so loading them has already produced the warnings.
 		return nil
 	}
 	opensAPI := n.isSet("api") && n.ExposeAPI

@@ -276,8 +276,8 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 	}
 }
 
-// Files that worked with the IsPythonDifference Saltpeter still load. Differences in behavior are notes, or warnings if
-// the files were written for the IsPythonDifference Saltpeter.
+// Files that worked with the Python Saltpeter still load. Differences in behavior are notes, or warnings if
+// the files were written for the Python Saltpeter.
 func TestLoadReportsDifferencesFromPython(t *testing.T) {
 	for keys, want := range map[string]string{
 		`command: find . -name \*.tmp`:   "doubled the backslashes",

@@ -331,7 +331,7 @@ type Retain struct {
 }
 
 // CompactOutput is the command that frees the disk space of deleted output. It merges the output store's segment files
-// From through RewindToUnix into one file. The segments must no longer be open for writing.
+// From through To into one file. The segments must no longer be open for writing.
 type CompactOutput struct {
 	From uint64 `cbor:"1,keyasint"`
 	To   uint64 `cbor:"2,keyasint"`
@@ -357,7 +357,7 @@ type NodeRecord struct {
 	MaxEnvelopeVersion int `cbor:"7,keyasint,omitempty"`
 	// MaxSnapshotVersion is the highest version of the snapshot format that the node can read.
 	MaxSnapshotVersion int `cbor:"8,keyasint,omitempty"`
-	// OnSaltMaster is true if the node runs on the same host as a OnSaltMaster master.
+	// OnSaltMaster is true if the node runs on the same host as a Salt master.
 	OnSaltMaster bool `cbor:"9,keyasint,omitempty"`
 	// MinLogIndex is the index of an entry that has been in the node's log for at least an hour. If the node's log
 	// later ends before that index, the node was started from an old copy of its disk.
@@ -455,7 +455,7 @@ type LostSegment struct {
 	Gen uint32 `cbor:"3,keyasint,omitempty"`
 }
 
-// ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that OnSaltMaster runs
+// ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that Salt runs
 // the job directly. The machines get permission to start right away. Their results arrive in Report commands, which
 // carry model.WrapperlessNonce in place of a wrapper's nonce.
 type ExecuteBatch struct {

@@ -246,8 +246,9 @@ func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
 
 // fieldsAddedLater lists the released fields that are newer than their command's line in the golden file. The recorded
 // logs pin their encoding.
-var fieldsAddedLater = strings.Fields(`ApplyConfig.Pushed ApplyConfig.From ApplyConfig.By ApplyConfig.Files
-	ApplyConfig.SettingChanges SetTargets.Launch SetTargets.Left Retain.Output Retain.Feed Retain.Disk
+var fieldsAddedLater = strings.Fields(`ApplyConfig.Pushed ApplyConfig.BaseRevision ApplyConfig.By ApplyConfig.Files
+	ApplyConfig.SettingChanges SetTargets.Launch SetTargets.DepartedMachines
+	Retain.MaxOutputBytes Retain.MaxFeedBytes Retain.Disk
 	RevokeToken.KeepStarts MarkKnown.ForMillis MarkLate.Failing MarkLate.Hanging ReportProblems.Resume`)
 
 // firstUnsetField returns the name of the first top-level field of v that is zero, or "" if there is none. It ignores

@@ -18,7 +18,7 @@ import (
 // scheduler.StandbyLauncher.
 //
 // A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
-// own grains and pillar. Judge makes that check separately.
+// own grains and pillar. ConfirmMatch makes that check separately.
 
 // StandbyPublication returns the Salt job that starts standby wrappers. The wrappers don't all connect at once, but
 // over a period whose length is the spread argument.
@@ -85,7 +85,7 @@ func (s *PublicationBuilder) StandbyPublication(job *model.Job, spread time.Dura
 func (m *Masters) StandbyKey(job *model.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() && !target.canIntersectWithMinions() {
-		return "" // Judge could not limit its ping to the machines that match the target
+		return "" // ConfirmMatch could not limit its ping to the machines that match the target
 	}
 	return job.WrapperPath
 }

@@ -147,7 +147,7 @@ func (m *Masters) publishToGroup(
 	// later attempt sends it on its own. Moving on to the next master is part of the same attempt.
 	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
 	supportsBundling := p.payload != nil
-	canBundle := supportsBundling && isSmallList && m.CombinesLaunches() // Gathers reports whether bundling is enabled
+	canBundle := supportsBundling && isSmallList && m.CombinesLaunches()
 	publishedBy, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
 
 	var expected []string

@@ -51,7 +51,7 @@ const (
 var errResponseMismatch = errors.New("responses don't match the reports")
 
 // updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in
-// one ReportTimeout call.
+// one Report call.
 type updateBatcher struct {
 	leader        Leader
 	limits        Limits
@@ -62,7 +62,7 @@ type updateBatcher struct {
 	// queuedUpdates and queuedBytes count the updates that are pending or in flight. They don't measure queue, which
 	// holds targets.
 	queuedUpdates, queuedBytes atomic.Int64
-	// readyUpdates and readyBytes count the updates that the next ReportTimeout call could include.
+	// readyUpdates and readyBytes count the updates that the next Report call could include.
 	readyUpdates, readyBytes atomic.Int64
 
 	// collecting (capacity 1) is a lock that lets only one goroutine collect a batch at a time.
@@ -259,7 +259,7 @@ func (b *updateBatcher) takeTargetUpdates(
 		return model.Report{}, 0, true
 	}
 
-	// None of the target's updates is ready until this ReportTimeout call returns, not even those that stay pending.
+	// None of the target's updates is ready until this Report call returns, not even those that stay pending.
 	b.adjustReadyTotals(-len(target.pending), -target.pendingBytes)
 
 	// Move the counted updates from pending to inFlight.

@@ -132,7 +132,7 @@ type Limits struct {
 	WriteTimeout time.Duration
 	// CloseTimeout is the timeout for the WebSocket closing handshake.
 	CloseTimeout time.Duration
-	// RequestTimeout is the timeout for any call to the Leader except ReportTimeout, and for verifying a token or a
+	// RequestTimeout is the timeout for any call to the Leader except Report, and for verifying a token or a
 	// machine's identity.
 	RequestTimeout time.Duration
 	// ReportTimeout is the timeout for one Leader.Report call.
@@ -152,9 +152,9 @@ type Limits struct {
 	// Outbox limits the messages that are waiting to be written to one session.
 	Outbox int
 
-	// BatchUpdates limits the number of updates in one ReportTimeout call.
+	// BatchUpdates limits the number of updates in one Report call.
 	BatchUpdates int
-	// BatchBytes limits the size of one ReportTimeout call.
+	// BatchBytes limits the size of one Report call.
 	BatchBytes int64
 	// BatchLinger is how long the gateway waits for more updates before it sends a batch that is not full.
 	BatchLinger time.Duration

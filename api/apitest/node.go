@@ -229,7 +229,7 @@ func (n *Node) LastLeaderContact() summary.LeaderContact {
 		Leader:     n.status.Leader,
 		Age:        40 * time.Millisecond,
 		HadContact: true,
-		IsMember:   n.status.NotMemberReason == "", // Forming says why the node is not a working member
+		IsMember:   n.status.NotMemberReason == "",
 	}
 }
 

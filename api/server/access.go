@@ -50,7 +50,7 @@ type permission struct {
 // isWrite reports whether the permission is for a write, which is any action that requires a higher role than viewer.
 func (p permission) isWrite() bool { return p.minRole > model.RoleViewer }
 
-// permissions maps each Permission to its permission. docs/security.md shows the same table.
+// permissions maps each Permission to what it requires. docs/security.md shows the same table.
 var permissions = [...]permission{
 	NeedRead:  {"read jobs, runs, output, status, members, metrics", model.RoleViewer},
 	NeedStart: {"start runs", model.RoleOperator},

@@ -19,7 +19,7 @@ func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarning
 	for _, p := range s.service.Node.Status(ctx).UnmergedDiagnostics {
 		isWanted := p.Level == "warning" || (p.Level == "note" && !isActive)
 
-		// Skip problems that only point out a difference from the IsPythonDifference version of Saltpeter.
+		// Skip problems that only point out a difference from the Python version of Saltpeter.
 		if !isWanted || p.IsPythonDifference || !s.isConfigKeyOfJob(p.Path, job) {
 			continue
 		}

@@ -27,7 +27,7 @@ const (
 	// checkInterval is how often the leader checks whether to raise or clear alerts.
 	checkInterval = 10 * time.Second
 	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
-	// alert is cleared. That way, restarting a node or SaltFault master causes no notification.
+	// alert is cleared. That way, restarting a node or Salt master causes no notification.
 	debounceDelay = time.Minute
 )
 
@@ -37,7 +37,7 @@ type Watcher struct {
 	Term  uint64 // the Raft term in which this node leads
 	// IsRunning reports whether a target's machine has confirmed to this leader that its command still runs.
 	IsRunning func(model.TargetRef) bool
-	// HasHadSuspect reports whether a run has had to wait because SaltFault might disagree about one of its machines.
+	// HasHadSuspect reports whether a run has had to wait because Salt might disagree about one of its machines.
 	HasHadSuspect func(run uint64) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
@@ -48,7 +48,7 @@ type Watcher struct {
 	RetentionAlerts func() []model.Alert
 	// Backlog returns the work that waits on all nodes.
 	Backlog func() backlog.ByJob
-	// Masters returns the status of the SaltFault masters.
+	// Masters returns the status of the Salt masters.
 	Masters func(context.Context) []api.SaltMaster
 	// CauseSince returns since when this node has seen an alert's cause, even as a follower, or else the zero time.
 	CauseSince func(model.Alert) time.Time

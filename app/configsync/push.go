@@ -150,7 +150,7 @@ func (f *Files) parsePushedFiles(ctx context.Context, pushed []api.ConfigFile, i
 			*job = *settingsview.MaskJob(job, api.MaskURL)
 		}
 	}
-	// Drop the notes about differences from Saltpeter's IsPythonDifference version. Only an explicit check shows those.
+	// Drop the notes about differences from Saltpeter's Python version. Only an explicit check shows those.
 	result.Diagnostics = slices.DeleteFunc(result.Diagnostics, func(p model.Diagnostic) bool {
 		return p.IsPythonDifference
 	})

@@ -43,7 +43,7 @@ type Doctor struct {
 	Nodes func(context.Context) api.Cluster
 	// HostReports returns the members' reports by node ID. It may be nil.
 	HostReports func(context.Context) map[string]health.HostReport
-	// GatewayURLs returns the gateway GatewayURLs that a job's wrappers may dial.
+	// GatewayURLs returns the gateway URLs that a job's wrappers may dial.
 	GatewayURLs func(*model.Job) []string
 	// Secrets returns what a wrapper needs to connect to a node: a token, and a pin that identifies the node's
 	// certificate.
@@ -127,9 +127,9 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 }
 
 // wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. There is
-// always at least one path. It also returns the GatewayURLs at which those wrappers connect to the nodes.
+// always at least one path. It also returns the URLs at which those wrappers connect to the nodes.
 func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
-	// Count the jobs that use each path. Jobs with the same ServerHost dial the same GatewayURLs, so keep one job for
+	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for
 	// each.
 	jobsByPath := map[string]int{}
 	var sampleJobs []*model.Job

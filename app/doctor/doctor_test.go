@@ -169,7 +169,7 @@ func TestDiagnoseMachines(t *testing.T) {
 					"salt web-12 state.apply saltpeter.wrapper")
 			assertHasPrefixes(t, checkLines(&h, "odd's"),
 				`fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: `+
-					`salt odd\''s' state.apply`)
+					`salt 'odd'\''s' state.apply`)
 			assertHasPrefixes(t, checkLines(&h, "db19"), "ok key: ",
 				"fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
 			assertHasPrefixes(t, checkLines(&h, "ghost"), "fail key: no master has accepted a key of minion ghost")

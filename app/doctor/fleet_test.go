@@ -22,7 +22,7 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// fakeCluster is a cluster with one node on each OnSaltMaster master's host. The first node is the leader and runs the
+// fakeCluster is a cluster with one node on each Salt master's host. The first node is the leader and runs the
 // diagnosis.
 type fakeCluster struct {
 	ids     []string
@@ -47,7 +47,7 @@ func (c *fakeCluster) Members() (list []cluster.Member) {
 	return list
 }
 
-// localMaster is the OnSaltMaster master on the host of the node that runs the diagnosis.
+// localMaster is the Salt master on the host of the node that runs the diagnosis.
 type localMaster struct{ *salttest.FakeMaster }
 
 func (localMaster) Run(ctx context.Context) error {
@@ -59,7 +59,7 @@ const clusterID = "5a17be7e-0000-4000-8000-000000000001"
 
 func useTokenIdentity(s *model.Settings) { s.WrapperIdentity = model.IdentityToken }
 
-// runWithFleet runs test in a synctest bubble with a leader and a fake OnSaltMaster fleet. Each node in hosts has its
+// runWithFleet runs test in a synctest bubble with a leader and a fake Salt fleet. Each node in hosts has its
 // own master. If configure is not nil, it modifies the settings before they become active.
 func runWithFleet(
 	t *testing.T, hosts []string, configure func(*model.Settings),

@@ -42,7 +42,7 @@ type Options struct {
 	Cluster     Cluster
 	Peers       *peer.Client
 	Term        func() uint64             // returns the term in which this node leads, or 0
-	GatewayURLs func(*model.Job) []string // returns the gateway GatewayURLs for a job's wrappers
+	GatewayURLs func(*model.Job) []string // returns the gateway URLs for a job's wrappers
 	// Secrets returns the credentials for a launch's wrappers.
 	Secrets func(model.LaunchID) (token, pin string, err error)
 	// LocalMachineKey returns the key with which a simulated machine on this host proves its identity. See

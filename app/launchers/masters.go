@@ -16,13 +16,13 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Master is a connection to the OnSaltMaster master on this host. Its Run method keeps the connection alive.
+// Master is a connection to the Salt master on this host. Its Run method keeps the connection alive.
 type Master interface {
 	saltclient.Master
 	Run(ctx context.Context) error
 }
 
-// FindLocalMaster returns a client for the OnSaltMaster master on this host, or nil if there is none.
+// FindLocalMaster returns a client for the Salt master on this host, or nil if there is none.
 func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	if n.SaltConfig == "" {
 		return nil, nil
@@ -44,7 +44,7 @@ func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	}), nil
 }
 
-// listMasters returns all known OnSaltMaster masters. The master on this host comes first, then the salt-api endpoints,
+// listMasters returns all known Salt masters. The master on this host comes first, then the salt-api endpoints,
 // and then the masters on other nodes' hosts.
 func (c *Connections) listMasters() []saltclient.Master {
 	var masters []saltclient.Master
@@ -63,8 +63,8 @@ func (c *Connections) listMasters() []saltclient.Master {
 	return masters
 }
 
-// newRemoteMasterClient returns a client for the OnSaltMaster master on another node's host. Requests carry this node's
-// Raft term, so that the other node can reject OnSaltMaster commands from a former leader.
+// newRemoteMasterClient returns a client for the Salt master on another node's host. Requests carry this node's
+// Raft term, so that the other node can reject Salt commands from a former leader.
 func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.RemoteMaster {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
@@ -76,7 +76,7 @@ func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64)
 	return &saltclient.RemoteMaster{Node: name, RoundTrip: send, Term: term}
 }
 
-// HandleSaltRequest passes another node's request to the OnSaltMaster master on this host, and returns the response.
+// HandleSaltRequest passes another node's request to the Salt master on this host, and returns the response.
 func (c *Connections) HandleSaltRequest(ctx context.Context, request []byte) ([]byte, error) {
 	if c.opts.LocalMaster == nil {
 		return nil, errors.New("this node does not run on a Salt master")

@@ -26,7 +26,7 @@ type NodeInfo struct {
 	GatewayURL     string // URL at which wrappers reach the node; empty if it has no gateway
 	FilesDigest    string // digest of the node's configuration files
 	BaseDigest     string // digest of the configuration that was active when the node's own files last changed
-	HasLocalMaster bool   // the node runs on a HasLocalMaster master's host
+	HasLocalMaster bool   // the node runs on a Salt master's host
 }
 
 // Announcer keeps this node's record in the replicated state up to date. All exported fields are required.

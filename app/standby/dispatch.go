@@ -88,7 +88,7 @@ func (r *LeaderRegistry) Renew(ctx context.Context, place string, machines []str
 	wg.Wait()
 }
 
-// takeDueRenewals returns the WrapperIDs of the machines' wrappers that need a renewal, by node, and marks them as
+// takeDueRenewals returns the IDs of the machines' wrappers that need a renewal, by node, and marks them as
 // used.
 func (r *LeaderRegistry) takeDueRenewals(place string, machines []string) map[string][]uint64 {
 	r.mu.Lock()
@@ -114,7 +114,7 @@ func newestStandbyPerHost(entries []*registeredStandbyWrapper) []*registeredStan
 		return entries
 	}
 
-	// Normally there is only one host. If several hosts share a machine name, they have different boot WrapperIDs. All
+	// Normally there is only one host. If several hosts share a machine name, they have different boot IDs. All
 	// of them must get the launch, so that the conflict is detected.
 	var newest []*registeredStandbyWrapper
 	for _, entry := range entries {

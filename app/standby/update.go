@@ -21,7 +21,7 @@ type StandbyListUpdate struct {
 	IsFull bool `cbor:"5,keyasint,omitempty"`
 	// Added lists the wrappers that have connected, sorted by ID.
 	Added []StandbyWrapper `cbor:"6,keyasint,omitempty"`
-	// Removed lists the WrapperIDs of the wrappers that have disconnected.
+	// Removed lists the IDs of the wrappers that have disconnected.
 	Removed []uint64 `cbor:"7,keyasint,omitempty"`
 	// HandshakesQueued is true if connections have had to wait on the node since its last update.
 	HandshakesQueued bool `cbor:"8,keyasint,omitempty"`

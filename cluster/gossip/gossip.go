@@ -69,7 +69,7 @@ type Peer struct {
 	refused bool
 }
 
-// Config configures a GossipAddr. All fields except Log and AlternateHosts are required.
+// Config configures a Gossip. All fields except Log and AlternateHosts are required.
 type Config struct {
 	ID        string   // this node's ID
 	ClusterID string   // the cluster's UUID

@@ -159,7 +159,7 @@ const wholeDirectory = "."
 func keepRelevantProblems(result *config.Result, files []string) {
 	result.Diagnostics = slices.DeleteFunc(result.Diagnostics, func(p model.Diagnostic) bool {
 		isNamed := slices.Contains(files, wholeDirectory) || slices.Contains(files, p.File)
-		// In files written for the IsPythonDifference Saltpeter, the differences from it are warnings instead of notes,
+		// In files written for the Python Saltpeter, the differences from it are warnings instead of notes,
 		// and stay.
 		isDropped := (p.IsPythonDifference && p.Level == config.LevelNote) || (!isNamed && p.Level != config.LevelError)
 		if isDropped && p.Level == config.LevelNote {

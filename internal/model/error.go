@@ -89,10 +89,10 @@ type Diagnostic struct {
 	Source  string `json:"source,omitempty"` // text of the affected line
 	// HasNoEffect is true if the problem concerns a part of the files that has no effect. A strict check fails on it.
 	HasNoEffect bool `json:"ignored,omitempty"`
-	// IsPythonDifference is true if the problem only points out a difference from the IsPythonDifference Saltpeter,
+	// IsPythonDifference is true if the problem only points out a difference from the Python Saltpeter,
 	// this program's predecessor.
 	IsPythonDifference bool `json:"-"`
-	// AlsoInPython is true if the job would have the same problem in the IsPythonDifference Saltpeter. It tells users
+	// AlsoInPython is true if the job would have the same problem in the Python Saltpeter. It tells users
 	// who migrate that the problem is not new.
 	AlsoInPython bool `json:"-"`
 }

@@ -139,7 +139,7 @@ func (c *Channel) startDelivery(ctx context.Context, events []sinks.Record) {
 	}()
 }
 
-// Wait waits for the goroutines of a Concurrent channel. They end when the context of Bring and DoDueWork does.
+// Wait waits for the goroutines of a Concurrent channel. They end when the context of Deliver and DoDueWork does.
 func (c *Channel) Wait() {
 	for _, d := range c.deliveries {
 		<-d.done

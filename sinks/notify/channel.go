@@ -74,7 +74,7 @@ type Channel struct {
 	// called only once, after this node becomes the leader.
 	OpenAlerts, ResolvedAlerts func() []sinks.Record
 	// Concurrent lets Deliver return while a slow message is still being delivered. Sender must then be safe for
-	// concurrent use, OpenAlerts must be nil, and the caller must keep calling DoDueWork, and finally RetryAfter.
+	// concurrent use, OpenAlerts must be nil, and the caller must keep calling DoDueWork, and finally Wait.
 	Concurrent bool
 
 	nextRepeat time.Time

@@ -29,7 +29,7 @@ type Options struct {
 	StateBaseDir string                    // parent of the per-cluster state directories; see DefaultStateBaseDir
 	ClusterID    string                    // the cluster's UUID
 	Machines     func() []string           // returns the simulated machines, in order
-	GatewayURLs  func(*model.Job) []string // returns the GatewayURLs that the job's wrappers connect to
+	GatewayURLs  func(*model.Job) []string // returns the URLs that the job's wrappers connect to
 	// Secrets returns the credentials for a launch. The token lets a wrapper ask to start. The pin identifies the
 	// certificate authority that the wrapper should trust.
 	Secrets func(model.LaunchID) (token, pin string, err error)
