@@ -17,8 +17,6 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/app/internal/reach"
-	"github.com/syscollective/saltpeter/app/launchers"
-	"github.com/syscollective/saltpeter/app/launchers/local"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
@@ -199,15 +197,10 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 		return a.opts.Hooks.Identity
 	}
 
-	// A machine that this host simulates proves its identity with a local key. That key either comes from the
-	// keyring (Derived), or from a file that an older version wrote (Made). Real machines use their Salt keys.
-	keysDir := local.KeysDir(launchers.LocalStateDir(&a.opts.Node), a.membership.ClusterID)
-	localKeys := wsgateway.LocalMachineKeys{
-		LegacyKeyFiles: wsgateway.NewFileKeyVerifier(keysDir),
-		DeriveKeys: func(machine string) []ed25519.PublicKey {
-			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
-		},
-	}
+	// A simulated machine proves its identity with a key from the keyring. Real machines use their Salt keys.
+	localKeys := wsgateway.LocalMachineKeys(func(machine string) []ed25519.PublicKey {
+		return a.keyring.MachineKeys(a.membership.ClusterID, machine)
+	})
 	settings := func() *model.Settings { return a.state.View().Settings() }
 	saltKeys := wsgateway.NewSaltKeyVerifier(a.salt.Keys)
 	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.waitForBarrier), localKeys, saltKeys)

@@ -96,7 +96,8 @@ func (a *App) faults() (faults []string) {
 		faults = append(faults, err.Error())
 	}
 	if !a.hasMinimumRules() && a.node.LeaderID() != "" && a.state.View().Revision().Number > 0 {
-		faults = append(faults, "its data is still in the form of an older release: upgrade all other nodes")
+		faults = append(faults, "its data is still in the form of an older release: "+
+			"upgrade all other nodes, and remove those that are gone for good")
 	}
 	faults = append(faults, a.clockFaults()...)
 	if problem := a.diskGuard.Warning(); problem != "" {

@@ -16,7 +16,7 @@ type parseCache struct {
 	progress func(percent int)        // optional callback for the progress of a load
 
 	isUntrusted bool            // see ParseUntrusted
-	done        <-chan struct{} // see ParseUntil
+	done        <-chan struct{} // see ParseContext
 }
 
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers

@@ -67,7 +67,8 @@ func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMilli
 			continue
 		}
 
-		// If a run on only some machines has started the dependent jobs (Followed), then the job recovered with it.
+		// If a run on only some machines has started the dependent jobs (SuccessPropagated), then the job recovered
+		// with it.
 		recovered := r.SuccessPropagated && !s.isFullRunOfJob(r)
 		if successMillis == 0 && (recovered || s.succeededAsFullRun(r)) {
 			successMillis = r.EndedMillis

@@ -67,8 +67,8 @@ type API struct {
 	client    *http.Client      // nil until first use
 	caVersion cache.FileVersion // of the CA file that client uses
 	info      masterInfo
-	// keysListedAt is when KeyMarks last listed the accepted keys. If Salt denies the listing, it is set to a future
-	// time to delay the next attempt.
+	// keysListedAt is when KeyFingerprints last listed the accepted keys. If Salt denies the listing, it is set to a
+	// future time to delay the next attempt.
 	keysListedAt time.Time
 }
 

@@ -65,7 +65,7 @@ const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; ` +
 	model.PackagedWrapperPath + `) w=` + model.WrapperPath + `;; esac; ` +
 	// If $w is still not usable, report on the configured path if that exists. $s is the command that fixes it.
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
-	// Neither path exists: exit with ExitMissing (127).
+	// Neither path exists: exit with ExitWrapperMissing (127).
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
 	// The path is a directory, or is not executable: exit with ExitUnusable (126).
 	`[ -d "$w" ] && echo "$w ` + MsgIsDirectory + `: remove it, then $s" >&2 || ` +

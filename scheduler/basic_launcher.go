@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
-// BasicLauncher has trivial versions of all methods of [Launcher] except Resolve, Publish, Certain and Ping. A launcher
-// that embeds it matches machines by name alone, and starts one wrapper for each launch.
+// BasicLauncher has trivial versions of all methods of [Launcher] except Resolve, Publish, IsPublishReliable and
+// PingMachines. A launcher that embeds it matches machines by name alone, and starts one wrapper for each launch.
 type BasicLauncher struct{}
 
 // LastRunMembers implements [Launcher].

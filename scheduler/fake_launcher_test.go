@@ -21,7 +21,7 @@ type fakeLauncher struct {
 	members map[string][]string // by job, guarded by mu; they match in addition to machines
 
 	isDemoted     atomic.Bool  // machine b has lost its matching grains
-	summonDelay   atomic.Int64 // how long Summon takes, in nanoseconds
+	summonDelay   atomic.Int64 // how long StartStandby takes, in nanoseconds
 	redefinitions atomic.Int32 // of the nodegroups in all targets
 
 	model        *stateModel

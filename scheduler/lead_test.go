@@ -464,31 +464,6 @@ func TestStaleLaunchIsNotExecuted(t *testing.T) {
 	})
 }
 
-// While a node does not support ExecuteBatch, the run fails with a message that names the node.
-func TestDirectLaunchFailsWhileNodeIsTooOld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t)
-		defer h.depose()
-		j := newTestJob("j")
-		j.UseWrapper = false
-		h.model.putJob(j, time.Now().Unix())
-		h.model.injectErr = func(command string) error {
-			if command == "launch" {
-				return model.Errorf(model.CodeConflict, "node b doesn't know ExecuteBatch yet")
-			}
-			return nil
-		}
-		h.lead()
-		time.Sleep(61 * time.Second)
-		r, _ := (modelView{h.model}).Run(1)
-		target, _ := (modelView{h.model}).Target(model.TargetRef{Run: 1})
-		if r.State != model.RunFailed || target.State != model.NotStarted ||
-			!strings.Contains(target.Text, "node b") {
-			t.Errorf("run = %+v, target = %+v, want failed and not started, naming node b", r, target)
-		}
-	})
-}
-
 // A job that runs on only some of its matching machines does not always pick the same machines.
 func TestTargetSubsetIsShuffled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

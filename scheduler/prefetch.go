@@ -144,7 +144,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 			continue
 		}
 		// Without standby wrappers, prefetching only saves the query for machines. That doesn't help if the launcher is
-		// local (Certain) and answers instantly, or if the run must ask which machines are up anyway.
+		// local (IsPublishReliable) and answers instantly, or if the run must ask which machines are up anyway.
 		usesStandbys := wrapperPath != ""
 		runAsksWhichAreUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
 		if !usesStandbys && (launcher.IsPublishReliable() || runAsksWhichAreUp) {

@@ -28,7 +28,8 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 		return true // keep iterating
 	}
 
-	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back (Backs).
+	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back
+	// (ReconnectedRuns).
 	p.leader.state.View().UnfinishedRuns(start)
 	p.leader.state.View().ReconnectedRuns(start)
 

@@ -169,7 +169,8 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[mod
 	silent := make(map[model.TargetRef]model.Target)
 	consider := func(t model.Target) {
 		mayBeRunning := t.State == model.Granted || t.State == model.Started || t.State == model.Lost
-		// Won means that the wrapper may run the command and has sent no result. Back means that it has reconnected.
+		// HasGrantHolder means that the wrapper may run the command and has sent no result. Reconnected means that it
+		// has reconnected.
 		awaitsResult := t.HasGrantHolder && !t.Reconnected && t.Reboot == nil
 		// If two hosts have used the same machine name, a different boot ID doesn't prove a reboot.
 		hasReliableBootID := t.BootID != "" && !t.HasDuplicateHost
@@ -192,7 +193,7 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[mod
 		}
 	}
 
-	// Also check recently finished runs in which a result was only assumed. Doubtful yields those runs.
+	// Also check recently finished runs in which a result was only assumed. RunsWithAssumedResults yields those runs.
 	since := r.leader.options.WallClock().Add(-rebootCheckPeriod).UnixMilli()
 	view.RunsWithAssumedResults(since, func(run *model.Run) bool {
 		const firstTarget = 0

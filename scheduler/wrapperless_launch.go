@@ -119,10 +119,6 @@ func (r *runController) launchWithoutWrappers(
 	nextBatch := len(run.Batches)
 	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, nextBatch)
 	switch {
-	case err != nil && model.CodeOf(err) == model.CodeConflict:
-		// A node in the cluster is too old to support ExecuteBatch. End the waiting targets as not started.
-		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, "launch: "+err.Error(), model.Waiting)
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	case err != nil:
 		return stepAgain, fmt.Errorf("launch batch %d: %w", nextBatch, err)
 	case launch == nil: // no machines are left to launch
@@ -146,7 +142,8 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *model.R
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
 		t, ok := view.Target(model.TargetRef{Run: run.Num, Target: i})
-		// Won is true from the permission to start until the final result. The nonce identifies who has the permission.
+		// HasGrantHolder is true from the permission to start until the final result. The nonce identifies who has the
+		// permission.
 		awaitsResult := ok && t.HasGrantHolder
 		if awaitsResult && t.Nonce.IsWrapperless() {
 			launch.Machines = append(launch.Machines, t.Machine)
@@ -273,7 +270,7 @@ func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*model.Target) bool)
 	nonce := model.WrapperlessNonce(w.launch.ID)
 	for _, i := range w.launch.Targets {
 		t, ok := view.Target(model.TargetRef{Run: w.launch.Run, Target: i})
-		// The nonce identifies who has the permission. Won becomes false when the final result arrives.
+		// The nonce identifies who has the permission. HasGrantHolder becomes false when the final result arrives.
 		holdsPermission := ok && t.HasGrantHolder && t.Nonce == nonce
 		if holdsPermission && keep(&t) {
 			targets = append(targets, t)

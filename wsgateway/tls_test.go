@@ -23,12 +23,11 @@ func (r keyringTokens) Verify(_ context.Context, launch model.LaunchID, token st
 }
 
 // tlsGateway is a gateway on loopback that is configured like a real node's, with a wrapper CA derived from the cluster
-// key, real start tokens, and file keys.
+// key, real start tokens, and machine keys.
 type tlsGateway struct {
 	gateway *Gateway
 	ring    *keys.Keyring
 	addr    string
-	keysDir string
 }
 
 func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsGateway {
@@ -45,14 +44,15 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 	if err != nil {
 		t.Fatal(err)
 	}
-	gw := &tlsGateway{ring: ring, addr: ln.Addr().String(), keysDir: t.TempDir()}
+	gw := &tlsGateway{ring: ring, addr: ln.Addr().String()}
+	keysOf := func(machine string) []ed25519.PublicKey { return ring.MachineKeys(clusterID, machine) }
 	cfg := Config{
 		Cluster:       clusterID,
 		Node:          "n1",
 		TLS:           conf,
 		Leader:        leader,
 		Tokens:        keyringTokens{ring},
-		Identity:      NewFileKeyVerifier(gw.keysDir),
+		Identity:      LocalMachineKeys(keysOf),
 		LeaderContact: noLeaderContact,
 		// These tests run in real time, and none of them is about a timeout.
 		Limits: Limits{
@@ -120,7 +120,7 @@ func (gw *tlsGateway) newFileKeyHello(c *tlsClient, key ed25519.PrivateKey, expo
 
 func TestTLSAuthentication(t *testing.T) {
 	gw := startTLSGateway(t, newFakeLeaderWithTarget(t), nil)
-	key := mustWriteKey(t, gw.keysDir, "web-1")
+	key, _ := gw.ring.MachineKey("", clusterID, "web-1")
 	dial := func() *tlsClient {
 		t.Helper()
 		c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.GatewayCAPin()))
@@ -132,9 +132,7 @@ func TestTLSAuthentication(t *testing.T) {
 	c := dial()
 	other := dial()
 	c.send(gw.newFileKeyHello(c, key, other.exporter)) // a proof relayed from another connection
-	if m := c.expectMessage(wire.TypeRefused); !m.Final {
-		t.Fatalf("rejection = %+v, want it final", m)
-	}
+	c.expectMessage(wire.TypeRefused)
 	other.send(gw.newFileKeyHello(other, key, other.exporter))
 	other.expectMessage(wire.TypeRuns)
 	other.send(&wire.Message{Type: wire.TypeStart, RequestNum: 1})

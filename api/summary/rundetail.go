@@ -87,7 +87,8 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 
 // countOtherActiveRuns returns the number of the job's active runs, not counting r.
 func countOtherActiveRuns(j *model.JobStatus, r *model.Run) int {
-	// A finished run is still active while it has machines that were assumed lost but have reconnected (Backs).
+	// A finished run is still active while it has machines that were assumed lost but have reconnected
+	// (ReconnectedTargets).
 	isActive := !r.State.Final() || r.ReconnectedTargets > 0
 	if isActive {
 		return max(j.ActiveRuns-1, 0)

@@ -47,7 +47,7 @@ type DiskGuard struct {
 	lowOnSpace  atomic.Bool // free space is below freeBytesToMaintain
 	noSuccessor atomic.Bool // this node leads with a nearly full disk, because no other node has space
 
-	pausedJobLogs atomic.Value // a string; see PausedJobLogs
+	pausedJobLogs atomic.Value // a string; see PausedJobLogDir
 }
 
 // NewDiskGuard returns a DiskGuard for a data directory. stat is optional. If it is set, the guard calls it to get the

@@ -34,7 +34,8 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 // the most free disk space. Voters with low disk space or a wrong clock don't qualify. It returns "" if none does.
 func (v Voters) pickNextLeader(ctx context.Context, isSuitable func(*HostReport) bool) (id string) {
 	others := v.otherVoters()
-	// A voter's status says whether it responded in time (OK), and how far its clock is ahead of this node's (Ahead).
+	// A voter's status says whether it responded in time (OK), and how far its clock is ahead of this node's
+	// (ClockAhead).
 	statuses := v.Reports.QueryAll(ctx, others)
 
 	// The median of the voters' clocks counts as the correct time.

@@ -41,9 +41,9 @@ type ClusterAdmin struct {
 	Wall       func() time.Time
 	Log        *slog.Logger
 
-	stuck   sync.Map     // the last results of WatchReserve, by node ID
+	stuck   sync.Map     // the last results of WatchHealth, by node ID
 	backlog atomic.Value // the backlog.ByJob that the members last reported
-	checked atomic.Value // the last checkResult of WatchReserve
+	checked atomic.Value // the last checkResult of WatchHealth
 }
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.

@@ -7,7 +7,6 @@ import (
 	"crypto/rsa"
 	"crypto/sha256"
 	"fmt"
-	"net/url"
 )
 
 // A machine proves its identity by signing a transcript: a record of the connection's handshake that both sides can
@@ -22,10 +21,6 @@ const (
 	// salt has the same length as the hash.
 	ProofSaltKey = "salt-rsa-pss-sha256"
 )
-
-// KeyFileName returns the name of the file that holds a simulated machine's public key. The machine name is escaped, so
-// the result cannot point outside its directory.
-func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub.pem" }
 
 // MinSaltKeyBits is the size of the smallest RSA key with which a machine may prove its identity.
 const MinSaltKeyBits = 2048

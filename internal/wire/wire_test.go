@@ -3,7 +3,6 @@ package wire
 import (
 	"bytes"
 	"errors"
-	"path/filepath"
 	"testing"
 )
 
@@ -66,14 +65,5 @@ func TestTranscriptSeparatesParts(t *testing.T) {
 	b := HandshakeTranscript("a", "bc", "m", nil, nil, nil)
 	if bytes.Equal(a, b) {
 		t.Fatal("two different tuples have the same transcript")
-	}
-}
-
-func TestKeyFileNameEscapesPaths(t *testing.T) {
-	for _, machine := range []string{"", ".", "..", "../../etc/passwd", "a/b", "a\x00b", `a\b`} {
-		name := KeyFileName(machine)
-		if filepath.Base(name) != name || filepath.Dir(filepath.Join("d", name)) != "d" {
-			t.Errorf("key file name for %q = %q, want a single path element", machine, name)
-		}
 	}
 }

@@ -34,8 +34,7 @@ type Options struct {
 	// certificate authority that the wrapper should trust.
 	Secrets func(model.LaunchID) (token, pin string, err error)
 	// MachineKey returns the key with which a machine proves its identity in a launch, and a name for that key.
-	// MachineKey may be nil or return false. The Launcher then generates a key, which only nodes on this host can
-	// verify.
+	// It returns false if this node lacks the launch's cluster key.
 	MachineKey func(launch model.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
 	NodeName   string // this node's name, for error messages
 	// SecretEnvVars lists the node's environment variables that hold secrets. Wrappers do not inherit them.

@@ -96,6 +96,7 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 		Machines:     func() []string { return []string{"a", "b/c", "bad"} },
 		GatewayURLs:  func(*model.Job) []string { return []string{"wss://h:1"} },
 		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:   fixedMachineKey,
 	})
 	job := &model.Job{WrapperPath: script}
 	launch := &model.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b/c", "of a list"}}
@@ -108,9 +109,6 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	const wantArgs = "--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s"
 	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args), wantArgs) {
 		t.Fatalf("error %v, recorded arguments %s; want 4 lines including the expected arguments", err, args)
-	}
-	if _, err := os.Stat(KeysDir(base, "c") + "/b%2Fc.pub.pem"); err != nil {
-		t.Fatal(err)
 	}
 	launch.Machines = []string{"a", "bad"}
 	if err := l.Publish(context.Background(), launch, job, time.Minute); err == nil ||
@@ -133,6 +131,7 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 		Machines:     func() []string { return []string{"a"} },
 		GatewayURLs:  func(*model.Job) []string { return nil },
 		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:   fixedMachineKey,
 	})
 	const launches = 6 * maxConcurrentStarts
 	var group errgroup.Group
@@ -160,46 +159,6 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 	}
 }
 
-// If a machine's private or public key is lost or replaced, the next start restores a matching pair.
-func TestPrepareMachineRepairsKeyPair(t *testing.T) {
-	l := New(Options{StateBaseDir: t.TempDir(), ClusterID: "c"})
-	other, err := l.prepareMachine(1, "other")
-	if err != nil {
-		t.Fatal(err)
-	}
-	public := filepath.Join(KeysDir(l.options.StateBaseDir, "c"), "m.pub.pem")
-	for name, damage := range map[string]func(m machinePaths) error{
-		"nothing":        func(machinePaths) error { return nil },
-		"no state":       func(m machinePaths) error { return os.RemoveAll(m.stateDir) },
-		"no public half": func(machinePaths) error { return os.Remove(public) },
-		"another's key":  func(m machinePaths) error { return os.Rename(other.keyFile, m.keyFile) },
-	} {
-		m, err := l.prepareMachine(1, "m")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := damage(m); err != nil {
-			t.Fatal(err)
-		}
-		if m, err = l.prepareMachine(1, "m"); err != nil {
-			t.Fatalf("%s: prepareMachine: %v", name, err)
-		}
-		key, err := loadOrCreateKey(m.keyFile)
-		if err != nil {
-			t.Fatalf("%s: load the private key: %v", name, err)
-		}
-		text, err := os.ReadFile(public)
-		if err != nil {
-			t.Fatalf("%s: read the public key: %v", name, err)
-		}
-		block, _ := pem.Decode(text)
-		published, err := x509.ParsePKIXPublicKey(block.Bytes)
-		if err != nil || !key.Public().(ed25519.PublicKey).Equal(published) {
-			t.Errorf("%s: the published key does not match the private key (error %v)", name, err)
-		}
-	}
-}
-
 // A permanent failure is reported immediately for each machine. A failure that may be temporary is not reported as
 // permanent.
 func TestPublishReportsUnusableBinary(t *testing.T) {
@@ -218,6 +177,7 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		Machines:     func() []string { return []string{"a", "b"} },
 		GatewayURLs:  func(*model.Job) []string { return nil },
 		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:   fixedMachineKey,
 	})
 	launch := &model.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b", "of another"}}
 	missing := filepath.Join(dir, "nowhere/sp_wrapper")
@@ -270,6 +230,7 @@ func testPublishWaitsForReinstalledBinary(t *testing.T) {
 		},
 		GatewayURLs: func(*model.Job) []string { return nil },
 		Secrets:     func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:  fixedMachineKey,
 	})
 	launch := &model.Launch{ID: 1, Machines: []string{"a"}}
 	if err := l.Publish(t.Context(), launch, &model.Job{WrapperPath: path}, time.Minute); err != nil {
@@ -286,6 +247,7 @@ func TestPublishErrorIsShort(t *testing.T) {
 		Machines:     func() []string { return launch.Machines },
 		GatewayURLs:  func(*model.Job) []string { return nil },
 		Secrets:      func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:   fixedMachineKey,
 	})
 	for i := range 40 {
 		launch.Machines = append(launch.Machines, fmt.Sprintf("m%d", i))
@@ -297,43 +259,35 @@ func TestPublishErrorIsShort(t *testing.T) {
 	}
 }
 
-// A key from Options.MachineKey is written to a file for the wrapper. The key that this host generated is kept for
-// wrappers that an older version started.
-func TestPrepareMachineUsesDerivedKey(t *testing.T) {
-	_, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	useDerived := false
-	l := New(Options{
-		StateBaseDir: t.TempDir(),
-		ClusterID:    "c",
-		MachineKey: func(launch model.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
-			return fmt.Sprint("k", launch), key, useDerived && machine == "m"
-		},
-	})
-	generated, err := l.prepareMachine(1, "m")
-	if err != nil {
-		t.Fatal(err)
-	}
-	publicKeyFile := filepath.Join(KeysDir(l.options.StateBaseDir, "c"), "m.pub.pem")
-	before, err := os.ReadFile(publicKeyFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	useDerived = true
-	for _, launch := range []model.LaunchID{2, 2, 3} {
-		m, err := l.prepareMachine(launch, "m")
-		if err != nil {
+func fixedMachineKey(launch model.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
+	return fmt.Sprint("k", launch), ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), machine != "keyless"
+}
+
+func TestPrepareMachineWritesItsKey(t *testing.T) {
+	l := New(Options{StateBaseDir: t.TempDir(), ClusterID: "c", NodeName: "n1", MachineKey: fixedMachineKey})
+	_, want, _ := fixedMachineKey(1, "m")
+	for name, damage := range map[string]func(m machinePaths) error{
+		"nothing":     func(machinePaths) error { return nil },
+		"no state":    func(m machinePaths) error { return os.RemoveAll(m.stateDir) },
+		"damaged key": func(m machinePaths) error { return os.WriteFile(m.keyFile, []byte("x"), 0o600) },
+	} {
+		m, err := l.prepareMachine(1, "m")
+		if err := errors.Join(err, damage(m)); err != nil {
 			t.Fatal(err)
 		}
-		got, err := loadOrCreateKey(m.keyFile)
-		if err != nil || !got.Equal(key) || m.keyFile == generated.keyFile || m.stateDir != generated.stateDir {
-			t.Errorf("launch %d: machine = %+v, %v; want the derived key in its own file, same state dir",
-				launch, m, err)
+		if m, err = l.prepareMachine(1, "m"); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		text, err := os.ReadFile(m.keyFile)
+		block, _ := pem.Decode(text)
+		if block == nil {
+			t.Fatalf("%s: key file = %q, %v", name, text, err)
+		}
+		if got, err := x509.ParsePKCS8PrivateKey(block.Bytes); err != nil || !want.Equal(got) {
+			t.Errorf("%s: the file has another key (error %v)", name, err)
 		}
 	}
-	if after, err := os.ReadFile(publicKeyFile); err != nil || !slices.Equal(before, after) {
-		t.Errorf("the published key changed (error %v)", err)
+	if _, err := l.prepareMachine(1, "keyless"); err == nil || !strings.Contains(err.Error(), "n1 lacks") {
+		t.Errorf("without the cluster key, error = %v, want one that names the node", err)
 	}
 }

@@ -2,7 +2,6 @@ package rig
 
 import (
 	"context"
-	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -27,7 +26,7 @@ import (
 type FleetSpec struct {
 	Addrs          []string // of the gateways
 	Pin, Cluster   string
-	Seed           []byte // seed of the Ed25519 key that all machines share
+	KeyFile        string // the cluster key, from which the machines' keys are derived; empty if nobody checks them
 	Dir            string // for output that doesn't fit in memory
 	FailurePercent int    // share of the commands that print an error and fail
 }
@@ -66,6 +65,7 @@ const (
 type fleetRole struct {
 	spec    FleetSpec
 	options wrapper.Options // those that all wrappers share
+	keyring *keys.Keyring
 	began   time.Time
 	slots   chan struct{} // one for each running wrapper
 
@@ -88,12 +88,15 @@ func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	key := ed25519.NewKeyFromSeed(f.spec.Seed)
-	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, StandbyKey: standbyInstallPath}
-	f.options.ProveIdentity = func(transcript []byte) (*wire.IdentityProof, error) {
-		public := wire.Base64Bytes(key.Public().(ed25519.PublicKey))
-		return &wire.IdentityProof{Kind: wire.ProofFileKey, Key: public, Signature: ed25519.Sign(key, transcript)}, nil
+	if f.spec.KeyFile == "" {
+		f.keyring, err = keys.NewKeyring(keys.Generate())
+	} else {
+		f.keyring, err = keys.Load(f.spec.KeyFile)
 	}
+	if err != nil {
+		return nil, err
+	}
+	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, StandbyKey: standbyInstallPath}
 	for _, addr := range f.spec.Addrs {
 		f.options.URLs = append(f.options.URLs, "wss://"+addr+wire.Path)
 	}
@@ -161,6 +164,9 @@ func (f *fleetRole) launch(launch LaunchInfo) (any, error) {
 		m := f.machineNamed(name)
 		opts := f.options
 		opts.Machine = name
+		opts.ProveIdentity = func(transcript []byte) (*wire.IdentityProof, error) {
+			return wire.SignWithFileKey(m.key(), transcript), nil
+		}
 		opts.Launch = launch.Launch
 		opts.Token = launch.Token
 		opts.StartWindow = launch.Window

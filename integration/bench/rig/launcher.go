@@ -1,23 +1,16 @@
 package rig
 
 import (
-	"cmp"
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/sha256"
-	"crypto/x509"
 	"encoding/binary"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter/app/launchers/local"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
@@ -183,37 +176,6 @@ func (n *nodeRole) commit(ctx context.Context, priority cluster.Priority, c fsm.
 			return nil, err
 		}
 	}
-}
-
-// acceptMachineKey generates one key and installs it as the accepted key of machines m-0 to m-(machines-1). It returns
-// the key's seed, for the fleet that simulates those machines.
-func (n *nodeRole) acceptMachineKey(machines int) (any, error) {
-	public, private, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return nil, err
-	}
-	der, err := x509.MarshalPKIXPublicKey(public)
-	if err != nil {
-		return nil, err
-	}
-	clusterID, err := n.clusterID()
-	if err != nil {
-		return nil, err
-	}
-	dir := local.KeysDir(filepath.Join(cmp.Or(n.spec.SharedDir, n.spec.Dir), "machines"), clusterID)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	first := filepath.Join(dir, MachineName(0)+".pub.pem")
-	if err := os.WriteFile(first, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
-		return nil, err
-	}
-	for i := 1; i < machines; i++ {
-		if err := os.Link(first, filepath.Join(dir, MachineName(i)+".pub.pem")); err != nil {
-			return nil, err
-		}
-	}
-	return private.Seed(), nil
 }
 
 // MachineName returns the name of the i-th simulated machine.

@@ -2,11 +2,13 @@ package rig
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -28,6 +30,7 @@ func Command(seconds, outputBytes int) string {
 // machine simulates the locks, the journal and the processes of one machine.
 type machine struct {
 	fleet *fleetRole
+	key   func() ed25519.PrivateKey
 	isOff atomic.Bool       // it sends nothing, and leaves its connections open
 	seen  map[string]bool   // the IDs of its launches and runs
 	locks map[string]string // the run that holds each job's lock
@@ -37,7 +40,11 @@ func (f *fleetRole) machineNamed(name string) *machine {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.machines[name] == nil {
-		f.machines[name] = &machine{fleet: f, seen: map[string]bool{}, locks: map[string]string{}}
+		key := sync.OnceValue(func() ed25519.PrivateKey {
+			key, _ := f.keyring.MachineKey("", f.spec.Cluster, name)
+			return key
+		})
+		f.machines[name] = &machine{fleet: f, key: key, seen: map[string]bool{}, locks: map[string]string{}}
 	}
 	return f.machines[name]
 }

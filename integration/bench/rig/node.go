@@ -68,6 +68,7 @@ type NodeInfo struct {
 	API     string
 	Cluster string
 	Pin     string
+	KeyFile string
 	Socket  string // path of the API's unix socket
 }
 
@@ -84,6 +85,7 @@ type nodeRole struct {
 	spec            NodeSpec
 	app             *app.App // owned by the goroutine that runs serve, until it returns
 	emit            emitFunc
+	keyFile         string
 	keyring         *keys.Keyring
 	cachedClusterID atomic.Pointer[string] // nil until a cluster has been formed
 
@@ -117,7 +119,8 @@ func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
 	if n.app, err = app.New(opts); err != nil {
 		return nil, err
 	}
-	if n.keyring, err = keys.Load(cmp.Or(settings.KeyFile, filepath.Join(settings.DataDir, "key"))); err != nil {
+	n.keyFile = cmp.Or(settings.KeyFile, filepath.Join(settings.DataDir, "key"))
+	if n.keyring, err = keys.Load(n.keyFile); err != nil {
 		return nil, errors.Join(err, n.app.Close())
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -174,7 +177,7 @@ func (n *nodeRole) info() (NodeInfo, error) {
 	if err != nil {
 		return NodeInfo{}, err
 	}
-	info := NodeInfo{Cluster: id, Pin: n.keyring.GatewayCAPin().String(), Socket: n.socketPath()}
+	info := NodeInfo{Cluster: id, Pin: n.keyring.GatewayCAPin().String(), KeyFile: n.keyFile, Socket: n.socketPath()}
 	if n.spec.SharedDir != "" {
 		info.Gateway = n.spec.Bind + ":8889"
 		info.API = n.spec.Bind + ":8888"
@@ -306,7 +309,6 @@ func (n *nodeRole) handlers() map[string]handler {
 	handlers["output"] = withArg(n.targetOutput)
 	handlers["fail"] = withArg(func(code int64) (any, error) { n.exitCode.Store(code); return nil, nil })
 	handlers["unfinished"] = withArg(n.countUnfinishedRuns)
-	handlers["accept"] = withArg(n.acceptMachineKey)
 	return handlers
 }
 

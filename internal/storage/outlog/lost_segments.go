@@ -46,7 +46,7 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 		if !seg.isSameGeneration(info) {
 			continue
 		}
-		s.segs = slices.Clone(s.segs) // readers and Supply may still use the old list
+		s.segs = slices.Clone(s.segs) // readers and ImportSegment may still use the old list
 		// Gen normally counts compactions. Raising it tells the replacement apart from the lost segment.
 		s.segs[i] = newSegment(SegmentInfo{FirstNo: seg.FirstNo, LastNo: seg.LastNo, Gen: seg.Gen + 1})
 		s.retired = append(s.retired, seg)

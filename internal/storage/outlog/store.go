@@ -50,13 +50,13 @@ type Store struct {
 	files   *fileCache
 	scratch []byte // encoding buffer, used only by the writer
 
-	// syncMu serializes calls to Sync, and supplyMu serializes calls to Supply and Reindex. They guard no memory, and
-	// the writer never acquires them.
+	// syncMu serializes calls to Sync, and supplyMu serializes calls to ImportSegment and Reindex. They guard no
+	// memory, and the writer never acquires them.
 	// filesMu keeps Restore from removing a file while Sync is syncing it.
 	syncMu, supplyMu, filesMu sync.Mutex
 
-	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, DeleteObsoleteSegments and
-	// Search change them.
+	// mu guards the fields below. Apart from the writer, only ImportSegment, Reindex, Verify, Sync,
+	// DeleteObsoleteSegments and Search change them.
 	mu           sync.RWMutex
 	segs         segmentList
 	tail         []byte     // write buffer of the newest segment; readers share it, so it is never overwritten
@@ -69,7 +69,7 @@ type Store struct {
 	failErr      error
 	searches     []*searcher // searches in progress
 
-	suspects sync.Map  // numbers of the segments that VerifySuspects will check
+	suspects sync.Map  // numbers of the segments that VerifyAfterReadErrors will check
 	bufPool  sync.Pool // read buffers of type *[]byte
 	chains   frameChainCache
 	packs    packDirectoryCache
