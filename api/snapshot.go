@@ -16,12 +16,12 @@ type RestoreOptions struct {
 
 // Restored is the result of restoring a backup, or of a dry run of the restore.
 type Restored struct {
-	DryRun      bool            `json:"dry_run"`
-	Backup      backup.Metadata `json:"backup"`
-	Totals      backup.Totals   `json:"totals"`
-	Cluster     string          `json:"cluster"`    // ID of the cluster that is restored into
-	IndexBefore uint64          `json:"before"`     // the cluster's log index before the restore
-	Unfinished  int             `json:"unfinished"` // number of runs in progress before the restore
+	DryRun        bool            `json:"dry_run"`
+	Backup        backup.Metadata `json:"backup"`
+	Totals        backup.Totals   `json:"totals"`
+	IntoClusterID string          `json:"cluster"`    // ID of the cluster that is restored into
+	IndexBefore   uint64          `json:"before"`     // the cluster's log index before the restore
+	Unfinished    int             `json:"unfinished"` // number of runs in progress before the restore
 	// Index is the log index at which the restored state became active. It is 0 for a dry run.
 	Index uint64 `json:"index"`
 	Epoch uint64 `json:"epoch"` // number that increases with each restore

@@ -71,11 +71,11 @@ type Destination interface {
 	Deliver(ctx context.Context, events []Record, reporter StatusReporter) error
 	// DoDueWork does the background work that is due, such as retries, and returns the status of the remaining work.
 	// The Reader calls it between deliveries, and after the delay that the previous call requested.
-	DoDueWork(ctx context.Context, reporter StatusReporter) WorkStatus
+	DoDueWork(ctx context.Context, reporter StatusReporter) PendingWork
 }
 
-// WorkStatus describes the work that a Destination still has pending.
-type WorkStatus struct {
+// PendingWork describes the work that a Destination still has pending.
+type PendingWork struct {
 	// NextDelay is the delay until DoDueWork should be called again. If it is 0, DoDueWork is called after the next
 	// event.
 	NextDelay time.Duration

@@ -74,7 +74,7 @@ func (env *fakeReaderEnv) Save(_ context.Context, r model.FeedReader) error {
 
 func (env *fakeReaderEnv) Wants(e *model.Event) bool { return e.Seq%10 != 0 }
 
-func (*fakeReaderEnv) DoDueWork(context.Context, StatusReporter) WorkStatus { return WorkStatus{} }
+func (*fakeReaderEnv) DoDueWork(context.Context, StatusReporter) PendingWork { return PendingWork{} }
 
 func (env *fakeReaderEnv) Deliver(ctx context.Context, events []Record, reporter StatusReporter) error {
 	for {
@@ -147,11 +147,11 @@ type postponingDestination struct {
 	until time.Time
 }
 
-func (d *postponingDestination) DoDueWork(context.Context, StatusReporter) WorkStatus {
+func (d *postponingDestination) DoDueWork(context.Context, StatusReporter) PendingWork {
 	if wait := time.Until(d.until); wait > 0 {
-		return WorkStatus{NextDelay: wait, OldestPendingSeq: 2, Warning: "2 waits"}
+		return PendingWork{NextDelay: wait, OldestPendingSeq: 2, Warning: "2 waits"}
 	}
-	return WorkStatus{}
+	return PendingWork{}
 }
 
 // A pending event does not delay other events. It only holds back the replicated cursor, so that the next leader starts

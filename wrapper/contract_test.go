@@ -134,7 +134,7 @@ func (c protocolClient) Report(ctx context.Context, reports []model.Report) ([]m
 		}
 	}
 	return []model.ReportResponse{
-		{Ref: reports[0].Ref, NextSeq: last.NextSeq, Started: last.Started, Done: last.Ended},
+		{Ref: reports[0].Ref, NextSeq: last.NextSeq, Started: last.Started, Done: last.FinalCommitted},
 	}, nil
 }
 

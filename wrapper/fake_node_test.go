@@ -313,11 +313,11 @@ func (l *fakeLink) sendAcks() {
 		target := l.targets[ordinal]
 		l.node.state.mu.Lock()
 		msg := wire.Message{
-			Type:    wire.TypeAck,
-			Run:     ordinal,
-			NextSeq: target.nextSeq,
-			Started: target.started > 0,
-			Ended:   target.final != nil,
+			Type:           wire.TypeAck,
+			Run:            ordinal,
+			NextSeq:        target.nextSeq,
+			Started:        target.started > 0,
+			FinalCommitted: target.final != nil,
 		}
 		omitAcks := l.node.omitAcks
 		l.node.state.mu.Unlock()
@@ -377,7 +377,7 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 	}
 	if msg.Type == wire.TypeLocked {
 		return func() { t.updates = append(t.updates, msg.Type); t.state = model.NotStarted },
-			func() { l.sendToWrapper(wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true}) }
+			func() { l.sendToWrapper(wire.Message{Type: wire.TypeAck, Run: msg.Run, FinalCommitted: true}) }
 	}
 	if !l.opened[msg.Run] && !(msg.Type == wire.TypeDeclined && l.helloAccepted) {
 		state.addViolation("word before grant or resume: " + string(msg.Type))

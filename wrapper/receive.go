@@ -233,11 +233,11 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	if msg.Started {
 		run.startedAcked = true
 	}
-	finalAcked := msg.Ended && run.phase == phaseFinal
+	finalAcked := msg.FinalCommitted && run.phase == phaseFinal
 	lockFailureAcked := run.phase == phaseLockFailed // such a run has only its "locked" message to report
 	if lockFailureAcked || finalAcked {
 		run.finish()
-	} else if msg.Ended && run.phase == phaseRunning {
+	} else if msg.FinalCommitted && run.phase == phaseRunning {
 		s.stopReportingRun(run, "the cluster no longer waits for this command")
 	}
 }

@@ -231,7 +231,7 @@ func (w *fakeWrapper) handleAck(c *testClient, m *wire.Message) error {
 	}
 	w.acked = max(w.acked, m.NextSeq)
 	w.nextSeq = max(w.nextSeq, w.acked)
-	w.ended = m.Ended
+	w.ended = m.FinalCommitted
 	if w.ended {
 		return nil
 	}

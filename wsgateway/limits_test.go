@@ -216,15 +216,17 @@ func TestPingsAreRateLimited(t *testing.T) {
 func TestAckOrExpectMatchesEncode(t *testing.T) {
 	for _, m := range []wire.Message{
 		{Type: wire.TypeAck},
-		{Type: wire.TypeAck, Run: 3, NextSeq: 1 << 60, Started: true, Ended: true},
-		{Type: wire.TypeAck, NextSeq: 5, Ended: true},
+		{Type: wire.TypeAck, Run: 3, NextSeq: 1 << 60, Started: true, FinalCommitted: true},
+		{Type: wire.TypeAck, NextSeq: 5, FinalCommitted: true},
 		{Type: wire.TypeExpect, Run: 1, NextSeq: 1},
 	} {
 		want, err := wire.Encode(&m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		msg := ackOrResendRequest{kind: m.Type, run: m.Run, next: m.NextSeq, started: m.Started, ended: m.Ended}
+		msg := ackOrResendRequest{
+			kind: m.Type, run: m.Run, next: m.NextSeq, started: m.Started, ended: m.FinalCommitted,
+		}
 		if got := msg.encode(); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}

@@ -135,7 +135,7 @@ func TestFullGatewayPostponesOutputAndAnswersHeartbeats(t *testing.T) {
 		c.expectMessage(wire.TypeBeat)
 
 		leader.setFault(nil)
-		if ack := c.expectAck(5); ack.Ended || ack.AckWindow != maxOutputWindow {
+		if ack := c.expectAck(5); ack.FinalCommitted || ack.AckWindow != maxOutputWindow {
 			t.Errorf("ack = %+v, want the full window, and no result before its output", ack)
 		}
 		c.send(&wire.Message{Type: wire.TypeBeat})

@@ -373,7 +373,7 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	if err != nil {
 		return s.retryAfterLeaderError(target, err)
 	}
-	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})
+	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, FinalCommitted: true})
 }
 
 // askWrapperToRetry asks the wrapper to repeat its request after a short random delay. The wrapper may use any node.

@@ -36,7 +36,7 @@ func TestSessionFromHelloToResult(t *testing.T) {
 			t.Fatalf("grant = %+v, want Ask 4, command true and no kill", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStarted, PID: 12})
-		if a := c.expectMessage(wire.TypeAck); !a.Started || a.Ended {
+		if a := c.expectMessage(wire.TypeAck); !a.Started || a.FinalCommitted {
 			t.Fatalf("ack = %+v, want Started and not Ended", a)
 		}
 		c.sendOutput(1, "one ")
@@ -44,7 +44,7 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, SeqSpan: 4, SkippedBytes: 99})
 		c.send(&wire.Message{Type: wire.TypeRemark, Text: "slow disk"})
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 7, Code: 3, Cause: "exit"})
-		if a := c.expectAck(8); !a.Ended {
+		if a := c.expectAck(8); !a.FinalCommitted {
 			t.Fatalf("last ack = %+v, want Ended", a)
 		}
 		target := leader.targets[testRef]
@@ -598,7 +598,7 @@ func TestDeclinedAfterRejection(t *testing.T) {
 			c.expectMessage(wire.TypeRefused)
 			c.send(&wire.Message{Type: wire.TypeDeclined, Code: 254, Text: "too late"})
 			m := c.nextMessage()
-			gotFinalAck := m.Type == wire.TypeAck && m.Ended
+			gotFinalAck := m.Type == wire.TypeAck && m.FinalCommitted
 			if ended != gotFinalAck || (!ended && m.Type != wire.TypeRefused) {
 				t.Fatalf("wrapper %s got %+v, want a final ack for a and a rejection for b", wrapperName, m)
 			}
@@ -618,7 +618,7 @@ func TestDeclinedForwardsCause(t *testing.T) {
 			leader := newFakeLeaderWithTarget(t)
 			c := startGateway(t, leader, nil).dialWithGrant("a")
 			c.send(&m)
-			if m := c.expectMessage(wire.TypeAck); !m.Ended {
+			if m := c.expectMessage(wire.TypeAck); !m.FinalCommitted {
 				t.Fatalf("ack = %+v, want Ended", m)
 			}
 			leader.withTarget(testRef, func(target *fakeTarget) {
@@ -643,7 +643,7 @@ func TestLockedIsForwardedToLeader(t *testing.T) {
 		c.expectMessage(wire.TypeRetry)
 		leader.setFault(nil)
 		c.send(&wire.Message{Type: wire.TypeLocked, Text: "held by job_0"})
-		if m := c.expectMessage(wire.TypeAck); !m.Ended {
+		if m := c.expectMessage(wire.TypeAck); !m.FinalCommitted {
 			t.Fatalf("ack = %+v, want Ended", m)
 		}
 		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" ||

@@ -163,7 +163,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 				c.send(&wire.Message{Type: wire.TypeResult, Run: round*runsPerRound + i, Seq: 1})
 			}
 			for ended := 0; ended < runsPerRound; {
-				if c.expectMessage(wire.TypeAck).Ended {
+				if c.expectMessage(wire.TypeAck).FinalCommitted {
 					ended++
 				}
 			}
@@ -204,7 +204,7 @@ func TestStandbyDuplicateRequestAfterStart(t *testing.T) {
 		c.send(&wire.Message{Type: wire.TypeStarted, Run: 0})
 		time.Sleep(300 * time.Millisecond)
 		c.send(&wire.Message{Type: wire.TypeResult, Run: 0, Seq: 1})
-		for m := c.nextMessage(); m != nil && !m.Ended; m = c.nextMessage() {
+		for m := c.nextMessage(); m != nil && !m.FinalCommitted; m = c.nextMessage() {
 			if m.Type != wire.TypeAck {
 				t.Fatalf("message = %+v, want an ack", m)
 			}
@@ -244,7 +244,7 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 		m := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		m.Type, m.Text = wire.TypeLocked, "PID 7 has it"
 		c.send(m)
-		if a := c.expectMessage(wire.TypeAck); !a.Ended {
+		if a := c.expectMessage(wire.TypeAck); !a.FinalCommitted {
 			t.Errorf("ack = %+v, want Ended", a)
 		}
 		if lock := leader.locks[0]; lock.Wrapper.Launch != id || lock.Wrapper.Machine != "web-1" ||
@@ -350,7 +350,7 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		}
 		for n := 1; n <= 2; n++ {
 			c.send(&wire.Message{Type: wire.TypeResult, Run: n, Seq: 1, Cause: wire.CauseExit})
-			if m := c.expectMessage(wire.TypeAck); !m.Ended || m.Run != n {
+			if m := c.expectMessage(wire.TypeAck); !m.FinalCommitted || m.Run != n {
 				t.Errorf("ack = %+v, want Ended for the run", m)
 			}
 		}

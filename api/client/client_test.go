@@ -120,8 +120,8 @@ func TestRestoreSnapshotFailsOverToNextAddress(t *testing.T) {
 	defer node.Close()
 	got, err := newClient(t, unusedAddr(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"),
 		false, false)
-	if err != nil || got.Value.Cluster != "whole" {
-		t.Errorf("the second node received %q, %v, want the whole snapshot", got.Value.Cluster, err)
+	if err != nil || got.Value.IntoClusterID != "whole" {
+		t.Errorf("the second node received %q, %v, want the whole snapshot", got.Value.IntoClusterID, err)
 	}
 }
 

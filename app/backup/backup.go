@@ -151,16 +151,16 @@ func (b *Backups) Restore(
 		preview.Deletes.OutputBytes = max(preview.Deletes.OutputBytes-missingBytes, 0)
 	}
 	result := api.Restored{
-		DryRun:      opts.DryRun,
-		Backup:      meta,
-		Totals:      totals,
-		Cluster:     view.ClusterID(),
-		IndexBefore: view.Index(),
-		Epoch:       view.Epoch(),
-		Members:     len(b.Node.Members()),
-		Unfinished:  view.UnfinishedCount(),
-		Deletes:     api.Deletion(preview.Deletes),
-		Pushed:      preview.ConfigPushed,
+		DryRun:        opts.DryRun,
+		Backup:        meta,
+		Totals:        totals,
+		IntoClusterID: view.ClusterID(),
+		IndexBefore:   view.Index(),
+		Epoch:         view.Epoch(),
+		Members:       len(b.Node.Members()),
+		Unfinished:    view.UnfinishedCount(),
+		Deletes:       api.Deletion(preview.Deletes),
+		Pushed:        preview.ConfigPushed,
 	}
 
 	// Check that this cluster can take the backup.

@@ -79,7 +79,7 @@ func (c *cli) restoreBackup(
 	}
 
 	if !flags.yes {
-		if err := c.confirmByTyping(ctx, "the cluster's UUID", preview.Value.Cluster); err != nil {
+		if err := c.confirmByTyping(ctx, "the cluster's UUID", preview.Value.IntoClusterID); err != nil {
 			return err
 		}
 	}
@@ -107,9 +107,9 @@ func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
 	currentIndex := plan.IndexBefore // the cluster's Raft log index
 	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n",
-		term.Printable(plan.Cluster),
+		term.Printable(plan.IntoClusterID),
 		currentIndex, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
-	if about.Cluster != plan.Cluster {
+	if about.Cluster != plan.IntoClusterID {
 		c.stderr("The backup is from another cluster: %s.\n", term.Printable(about.Cluster))
 		c.stderr("Keep that cluster's hosts OFF. Once maintenance ends here, this copy competes with it for every " +
 			"start, and some commands can run twice. In a drill, leave maintenance on.\n")
@@ -128,7 +128,7 @@ func (c *cli) showRestoreResult(r *api.Restored) {
 	restoredNodes := r.MembersApplied
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
 		"Check, then: spctl maintenance off --all\n", restoredNodes, r.Members, r.Epoch, r.Index)
-	if r.Backup.Cluster != r.Cluster {
+	if r.Backup.Cluster != r.IntoClusterID {
 		text += "first make sure that the old cluster stays off: this copy would compete with it\n"
 	}
 	if r.Ended > 0 {

@@ -453,7 +453,7 @@ func (c *commitLog) checkAck(ref model.TargetRef, m *wire.Message) {
 		return
 	}
 	hasCommandEnded := target.latest.State.Final() || target.latest.Reboot != nil
-	if m.Ended && !hasCommandEnded && m.NextSeq > 0 {
+	if m.FinalCommitted && !hasCommandEnded && m.NextSeq > 0 {
 		c.w.history.failf("G3", "%s on %s: the end was acked before it was committed", target.run, target.machine)
 	}
 	c.acked[ref] = max(c.acked[ref], m.NextSeq)

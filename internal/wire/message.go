@@ -205,9 +205,9 @@ type Message struct {
 
 	// NextSeq is the sequence number of the next update that the cluster expects. It is set in "ack", "expect" and
 	// "resumed" messages.
-	NextSeq uint64 `json:"next,omitempty"`
-	Started bool   `json:"started,omitempty"` // set in an "ack" once the command's start is committed
-	Ended   bool   `json:"ended,omitempty"`   // set in an "ack" once the final update is committed
+	NextSeq        uint64 `json:"next,omitempty"`
+	Started        bool   `json:"started,omitempty"` // set in an "ack" once the command's start is committed
+	FinalCommitted bool   `json:"ended,omitempty"`   // set in an "ack" once the final update is committed
 
 	// AckWindow is how many sequence numbers of a run may be unacknowledged. A "challenge" sets it for each new run,
 	// and an "ack" changes it for one run. 0 changes nothing.

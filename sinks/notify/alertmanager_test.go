@@ -190,7 +190,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Sort(calls)
-	if status := h.DoDueWork(t.Context(), reporter); status != (sinks.WorkStatus{}) ||
+	if status := h.DoDueWork(t.Context(), reporter); status != (sinks.PendingWork{}) ||
 		!slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
 		t.Errorf("status = %+v, calls = %v, want an empty status, a retried and b called once", status, calls)
 	}
@@ -265,7 +265,7 @@ func TestHeartbeatsStopRetryingRemovedURL(t *testing.T) {
 	}
 
 	address = ""
-	if status := h.DoDueWork(t.Context(), sinks.StatusReporter{}); status != (sinks.WorkStatus{}) {
+	if status := h.DoDueWork(t.Context(), sinks.StatusReporter{}); status != (sinks.PendingWork{}) {
 		t.Errorf("status after the address was removed = %+v, want nothing pending", status)
 	}
 }

@@ -131,7 +131,7 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 //   - It sends a notice about an expired message. The channel counts as failing until the receiver accepts one.
 //
 // The returned status says when to call DoDueWork again.
-func (c *Channel) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) sinks.WorkStatus {
+func (c *Channel) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) sinks.PendingWork {
 	c.advanceDeliveries(ctx, reporter)
 	email, _ := c.Sender.(*Email)
 	hasDeferredMail := email != nil && email.hasDeferredMail()
@@ -174,8 +174,8 @@ func (c *Channel) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) 
 }
 
 // status returns what the channel has pending. again is the delay until DoDueWork has work, or 0.
-func (c *Channel) status(again time.Duration) sinks.WorkStatus {
-	status := sinks.WorkStatus{NextDelay: again, Warning: cmp.Or(c.deliveryProblem(), c.problem)}
+func (c *Channel) status(again time.Duration) sinks.PendingWork {
+	status := sinks.PendingWork{NextDelay: again, Warning: cmp.Or(c.deliveryProblem(), c.problem)}
 	if len(c.deliveries) > 0 {
 		status.NextDelay = collectInterval
 	}

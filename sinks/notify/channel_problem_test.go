@@ -24,8 +24,8 @@ func TestFailedResendIsProblemUntilOneSucceeds(t *testing.T) {
 		time.Sleep(failed.NextDelay)
 		recovered := c.DoDueWork(t.Context(), sinks.StatusReporter{})
 
-		want := sinks.WorkStatus{NextDelay: MinInterval, Warning: "down"}
-		if failed != want || between != want || recovered != (sinks.WorkStatus{NextDelay: repeatInterval}) {
+		want := sinks.PendingWork{NextDelay: MinInterval, Warning: "down"}
+		if failed != want || between != want || recovered != (sinks.PendingWork{NextDelay: repeatInterval}) {
 			t.Errorf("statuses = %+v, %+v, %+v; want %+v twice, then no problem", failed, between, recovered, want)
 		}
 	})

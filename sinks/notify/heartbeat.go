@@ -80,7 +80,7 @@ func (h *Heartbeats) Deliver(ctx context.Context, events []sinks.Record, reporte
 
 // DoDueWork implements sinks.Destination. It sends the heartbeats that are due, and schedules retries for those that
 // fail.
-func (h *Heartbeats) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
+func (h *Heartbeats) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.PendingWork) {
 	now := time.Now()
 	h.sendDue(ctx, now)
 	for job, beat := range h.pending {

@@ -91,7 +91,7 @@ func (w *Writer) postponeOrDrop(item *bulkItem, outcome bulkItemOutcome, reason 
 }
 
 // DoDueWork retries the postponed documents, at most once per postponedRetryInterval. It implements sinks.Destination.
-func (w *Writer) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
+func (w *Writer) DoDueWork(ctx context.Context, reporter sinks.StatusReporter) (status sinks.PendingWork) {
 	isRetryDue := time.Since(w.lastRetry) >= postponedRetryInterval
 	for _, index := range slices.Sorted(maps.Keys(w.backlogs)) {
 		b := w.backlogs[index]

@@ -18,7 +18,7 @@ type writerRig struct {
 	t        *testing.T
 	writer   *Writer
 	feed     fakeFeed
-	status   sinks.WorkStatus
+	status   sinks.PendingWork
 	rejected []string
 }
 
@@ -81,7 +81,7 @@ func TestFailingDocumentIsDroppedAndOthersAreSentOnce(t *testing.T) {
 					t.Errorf("%d documents, %d duplicates, %d failed attempts, want 12, 0 and at most 10",
 						len(f.docs), f.duplicates, attempts)
 				}
-				if len(r.rejected) != 2 || r.status != (sinks.WorkStatus{}) {
+				if len(r.rejected) != 2 || r.status != (sinks.PendingWork{}) {
 					t.Errorf("rejected %q, status %+v, want two rejections and no work", r.rejected, r.status)
 				}
 			})
@@ -127,7 +127,7 @@ func TestFailingServerLosesNoDocument(t *testing.T) {
 				f.intercept, f.itemStatus = nil, nil
 				r.deliver()
 
-				if len(f.docs) != 180 || f.duplicates != 0 || len(r.rejected) > 0 || r.status != (sinks.WorkStatus{}) {
+				if len(f.docs) != 180 || f.duplicates != 0 || len(r.rejected) > 0 || r.status != (sinks.PendingWork{}) {
 					t.Errorf("%d documents, %d duplicates, rejected %q, status %+v, want each of 180 once",
 						len(f.docs), f.duplicates, r.rejected, r.status)
 				}
@@ -164,7 +164,7 @@ func TestDocumentThatFailsItsRequestDelaysNoOtherAndExpires(t *testing.T) {
 			r.deliver("db4")
 		}
 
-		if storedAtOnce != 3 || len(r.rejected) != 1 || r.status != (sinks.WorkStatus{}) {
+		if storedAtOnce != 3 || len(r.rejected) != 1 || r.status != (sinks.PendingWork{}) {
 			t.Errorf("%d documents at once, rejected %q, status %+v, want 3, one rejection and no work",
 				storedAtOnce, r.rejected, r.status)
 		}

@@ -144,7 +144,7 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...model.Eve
 	if err := w.Deliver(ctx, feed, reporter); err != nil {
 		t.Fatal(err)
 	}
-	for work := w.DoDueWork(ctx, reporter); work != (sinks.WorkStatus{}); work = w.DoDueWork(ctx, reporter) {
+	for work := w.DoDueWork(ctx, reporter); work != (sinks.PendingWork{}); work = w.DoDueWork(ctx, reporter) {
 		problems = append(problems, work.Warning)
 		time.Sleep(work.NextDelay)
 	}
@@ -268,7 +268,7 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 				t.Errorf("%d documents after %s, status %+v, want 500 at once and the block reported",
 					len(f.docs), time.Since(start), work)
 			}
-			for ; work != (sinks.WorkStatus{}); work = w.DoDueWork(t.Context(), reporter) {
+			for ; work != (sinks.PendingWork{}); work = w.DoDueWork(t.Context(), reporter) {
 				time.Sleep(time.Hour)
 			}
 			if len(f.docs)+rejected != 1000 || (rejected > 0) != (days > 7) {
@@ -317,7 +317,7 @@ func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 		}
 		status, w.Feed = 201, feed[2:]
 		time.Sleep(postponedRetryInterval)
-		if work := w.DoDueWork(t.Context(), reporter); work != (sinks.WorkStatus{}) || len(f.docs) != 1 ||
+		if work := w.DoDueWork(t.Context(), reporter); work != (sinks.PendingWork{}) || len(f.docs) != 1 ||
 			!strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
 			t.Errorf("status %+v, %d documents, rejection %q, want idle, 1, and a feed_total hint",
 				work, len(f.docs), rejected)

@@ -53,7 +53,7 @@ func answerStandbyMessage(ctx context.Context, ws *websocket.Conn) error {
 		response.Spec = &model.CommandSpec{Job: "all", Run: fmt.Sprint("all_", request.RunNum), Command: "true"}
 	case wire.TypeResult:
 		response.Type = wire.TypeAck
-		response.Ended = true
+		response.FinalCommitted = true
 	default:
 		return nil
 	}

@@ -81,7 +81,7 @@ func (l *countingLink) Recv(ctx context.Context) (*wire.Message, error) {
 	if msg.Type == wire.TypeAck {
 		l.countStored(msg)
 	}
-	if msg.Ended || (msg.Type == wire.TypeResumed && msg.Done) {
+	if msg.FinalCommitted || (msg.Type == wire.TypeResumed && msg.Done) {
 		l.machine.fleet.count(Results, 1)
 	}
 	return msg, nil
