@@ -27,6 +27,7 @@ func TestPublishWithholdsNodeSecrets(t *testing.T) {
 		Machines:      func() []string { return []string{"a"} },
 		GatewayURLs:   func(*model.Job) []string { return nil },
 		Secrets:       func(model.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		MachineKey:    fixedMachineKey,
 		SecretEnvVars: settings.SecretVariables(),
 	})
 	launch := &model.Launch{ID: 1, Machines: []string{"a"}}
