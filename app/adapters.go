@@ -38,9 +38,9 @@ func (a *App) launcherFor(settings *model.Settings) scheduler.Launcher {
 
 // fetchStandbyWrappers asks every node for its standby wrappers (idle processes that wait on machines for a command).
 // It calls onUpdate with each response, possibly concurrently.
-func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(standby.StandbyListUpdate)) {
+func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(standby.ListUpdate)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
-		update, err := peer.Ask[standby.StandbyListUpdate](ctx, a.peers, m.ID, peer.ListStandbys, nil)
+		update, err := peer.Ask[standby.ListUpdate](ctx, a.peers, m.ID, peer.ListStandbys, nil)
 		if err == nil {
 			onUpdate(update)
 		}

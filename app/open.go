@@ -335,7 +335,7 @@ func (a *App) createPeerComponents() error {
 		NodeID:  a.membership.NodeID,
 		Enabled: func() bool { return a.state.View().Settings().AllowsStandby() },
 		Log:     a.log.With("component", "waiting"),
-		SendUpdate: func(ctx context.Context, update standby.StandbyListUpdate) (standby.UpdateResponse, error) {
+		SendUpdate: func(ctx context.Context, update standby.ListUpdate) (standby.UpdateResponse, error) {
 			return peer.AskLeader[standby.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
 		},
 	})

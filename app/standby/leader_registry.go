@@ -18,7 +18,7 @@ import (
 // which node each wrapper is connected to. All exported fields except OnNewWrapper and OnHandshakesQueued are required.
 type LeaderRegistry struct {
 	// RequestLists requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
-	RequestLists func(ctx context.Context, onUpdate func(StandbyListUpdate))
+	RequestLists func(ctx context.Context, onUpdate func(ListUpdate))
 	// DeliverToNode delivers a launch to the standby wrappers on a node, and returns the targets that did not receive
 	// it. See LocalRegistry.Deliver.
 	DeliverToNode func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
@@ -89,7 +89,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	// Ask every node for its full list.
 	go func() {
 		defer close(ready)
-		r.RequestLists(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
+		r.RequestLists(ctx, func(update ListUpdate) { r.applyUpdateAndNotify(&update) })
 	}()
 	defer func() { <-ready }() // don't let the goroutine outlive Lead
 
@@ -116,7 +116,7 @@ func (r *LeaderRegistry) HasStandby(machine, place string) bool {
 }
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
-func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdate) (UpdateResponse, error) {
+func (r *LeaderRegistry) HandleUpdate(_ context.Context, update ListUpdate) (UpdateResponse, error) {
 	if update.HandshakesQueued && r.OnHandshakesQueued != nil {
 		r.OnHandshakesQueued()
 	}
@@ -126,7 +126,7 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdat
 
 // applyUpdateAndNotify applies an update to one node's list of standby wrappers, and reports any new wrappers to the
 // r.Came callback. It returns false if the update can't be applied. The node must then send its full list.
-func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
+func (r *LeaderRegistry) applyUpdateAndNotify(update *ListUpdate) bool {
 	machinesWithNewWrapper, ok := r.applyUpdate(update)
 	if len(machinesWithNewWrapper) > 0 {
 		r.OnConnected(machinesWithNewWrapper)
@@ -137,7 +137,7 @@ func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 // applyUpdate updates the leader's list of standby wrappers for one node. It returns the machines that gained a
 // wrapper. ok is false if the local node is not the leader, or if the update depends on an earlier update that never
 // arrived.
-func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string, ok bool) {
+func (r *LeaderRegistry) applyUpdate(update *ListUpdate) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.nodes == nil {
@@ -188,7 +188,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 }
 
 // addWrapper adds one wrapper of a node. The caller must hold r.mu.
-func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *StandbyWrapper) {
+func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *Wrapper) {
 	info := &wrapper.Info // what the wrapper reported about itself
 	key := standbyGroupKey{info.Machine, info.StandbyKey}
 	state.keys[wrapper.ID] = key
@@ -217,8 +217,8 @@ func compareNewestFirst(a, b *registeredStandbyWrapper) int {
 
 // removeUnlistedWrappers removes all of a node's wrappers that are not in the given list. The list must be sorted by
 // ID. The caller must hold r.mu.
-func (r *LeaderRegistry) removeUnlistedWrappers(node string, state *standbyWrappersOnNode, listed []StandbyWrapper) {
-	compareID := func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) }
+func (r *LeaderRegistry) removeUnlistedWrappers(node string, state *standbyWrappersOnNode, listed []Wrapper) {
+	compareID := func(wrapper Wrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) }
 	for id := range state.keys {
 		if _, isListed := slices.BinarySearchFunc(listed, id, compareID); !isListed {
 			r.removeWrapper(node, state, id)

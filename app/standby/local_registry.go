@@ -40,7 +40,7 @@ type LocalRegistryOptions struct {
 	// Enabled reports whether this node's current settings enable standby wrappers.
 	Enabled func() bool
 	// SendUpdate sends an update to the leader.
-	SendUpdate func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error)
+	SendUpdate func(ctx context.Context, update ListUpdate) (UpdateResponse, error)
 	Log        *slog.Logger
 }
 
@@ -207,7 +207,7 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 
 // nextUpdate returns the update to send to the leader: the unacknowledged changes, or the full list if the leader needs
 // it.
-func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
+func (r *LocalRegistry) nextUpdate() ListUpdate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.needsFullUpdate {
@@ -215,13 +215,13 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 	}
 
 	// The update covers the changes after AfterChange, up to and including LastChange.
-	update := StandbyListUpdate{
+	update := ListUpdate{
 		Node: r.options.NodeID, Incarnation: r.incarnation, AfterChange: r.lastAcked, LastChange: r.lastChange,
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
 		if wrapper := r.wrappers[id]; wrapper != nil {
 			info := wrapper.Info() // what the wrapper reported about itself
-			update.Added = append(update.Added, StandbyWrapper{ID: id, Info: info})
+			update.Added = append(update.Added, Wrapper{ID: id, Info: info})
 		} else {
 			update.Removed = append(update.Removed, id)
 		}
@@ -231,7 +231,7 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 
 // applyResponse records the leader's response to an update. Unless the leader asks for the full list, the changes in
 // the update count as acknowledged.
-func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResponse) {
+func (r *LocalRegistry) applyResponse(update *ListUpdate, resp UpdateResponse) {
 	r.stay.Store(resp.KeepIdle)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -245,19 +245,19 @@ func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResp
 
 // FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
 // The empty argument and the nil error let it serve as the handler for that request.
-func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
+func (r *LocalRegistry) FullUpdate(struct{}) (ListUpdate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.fullUpdateLocked(), nil
 }
 
 // fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
-func (r *LocalRegistry) fullUpdateLocked() StandbyListUpdate {
-	update := StandbyListUpdate{
+func (r *LocalRegistry) fullUpdateLocked() ListUpdate {
+	update := ListUpdate{
 		Node: r.options.NodeID, Incarnation: r.incarnation, LastChange: r.lastChange, IsFull: true,
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
-		update.Added = append(update.Added, StandbyWrapper{ID: id, Info: r.wrappers[id].Info()})
+		update.Added = append(update.Added, Wrapper{ID: id, Info: r.wrappers[id].Info()})
 	}
 	return update
 }

@@ -4,8 +4,8 @@ import "github.com/syscollective/saltpeter/internal/model"
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// StandbyListUpdate tells the leader which standby wrappers have connected to one node, and which have disconnected.
-type StandbyListUpdate struct {
+// ListUpdate tells the leader which standby wrappers have connected to one node, and which have disconnected.
+type ListUpdate struct {
 	// Node is the ID of the node that sends the update.
 	Node string `cbor:"1,keyasint"`
 	// Incarnation is a random number that the node picks at each start. It tells the leader when the node has
@@ -20,21 +20,21 @@ type StandbyListUpdate struct {
 	// IsFull is true if Added lists all of the node's wrappers. The update then replaces all earlier ones.
 	IsFull bool `cbor:"5,keyasint,omitempty"`
 	// Added lists the wrappers that have connected, sorted by ID.
-	Added []StandbyWrapper `cbor:"6,keyasint,omitempty"`
+	Added []Wrapper `cbor:"6,keyasint,omitempty"`
 	// Removed lists the IDs of the wrappers that have disconnected.
 	Removed []uint64 `cbor:"7,keyasint,omitempty"`
 	// HandshakesQueued is true if connections have had to wait on the node since its last update.
 	HandshakesQueued bool `cbor:"8,keyasint,omitempty"`
 }
 
-// StandbyWrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the
+// Wrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the
 // node that it is connected to.
-type StandbyWrapper struct {
+type Wrapper struct {
 	ID   uint64            `cbor:"1,keyasint"`
 	Info model.StandbyInfo `cbor:"2,keyasint"` // what the wrapper reported about itself
 }
 
-// UpdateResponse is the leader's response to a StandbyListUpdate.
+// UpdateResponse is the leader's response to a ListUpdate.
 type UpdateResponse struct {
 	// NeedsFullUpdate asks the node for a full update, because the leader lacks the earlier changes.
 	NeedsFullUpdate bool `cbor:"1,keyasint,omitempty"`

@@ -80,7 +80,7 @@ func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
 		NodeID:  name,
 		Enabled: func() bool { return true },
 		Log:     slog.New(slog.DiscardHandler),
-		SendUpdate: func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error) {
+		SendUpdate: func(ctx context.Context, update ListUpdate) (UpdateResponse, error) {
 			c.mu.Lock()
 			leader, partitioned := c.leader, c.partitioned[name]
 			c.updateCount++
@@ -108,7 +108,7 @@ func (c *fakeCluster) setPartitioned(name string, partitioned bool) {
 func (c *fakeCluster) electLeader() *LeaderRegistry {
 	c.deposeLeader()
 	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), KeepIdle: func() bool { return true },
-		RequestLists: func(ctx context.Context, onUpdate func(StandbyListUpdate)) {
+		RequestLists: func(ctx context.Context, onUpdate func(ListUpdate)) {
 			for name, registry := range c.registries {
 				if update, _ := registry.FullUpdate(struct{}{}); !c.isPartitioned(name) {
 					onUpdate(update)
@@ -342,15 +342,15 @@ func TestWrapperThatReconnectsIsNotNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		started := 0
 		r := &LeaderRegistry{
-			RequestLists: func(context.Context, func(StandbyListUpdate)) {},
+			RequestLists: func(context.Context, func(ListUpdate)) {},
 			OnConnected:  func([]string) {},
 			OnNewWrapper: func(string) { started++ },
 		}
 		go r.Lead(t.Context())
 		synctest.Wait()
 		connect := func(node string, since time.Duration) int {
-			wrapper := StandbyWrapper{ID: 1, Info: model.StandbyInfo{Machine: "m", StartedAfterBoot: since}}
-			r.applyUpdateAndNotify(&StandbyListUpdate{Node: node, IsFull: true, Added: []StandbyWrapper{wrapper}})
+			wrapper := Wrapper{ID: 1, Info: model.StandbyInfo{Machine: "m", StartedAfterBoot: since}}
+			r.applyUpdateAndNotify(&ListUpdate{Node: node, IsFull: true, Added: []Wrapper{wrapper}})
 			return started
 		}
 

@@ -38,6 +38,7 @@ func fillLines(words []string, indent string, width int) string {
 	return b.String() + line
 }
 
+// Width returns the number of columns that s takes on a terminal.
 func Width(s string) int { return text.StringWidth(plain.StripEscapes(s)) }
 
 // Messages arrive from the nodes as plain text, so the commands in them are found by the names of their programs.
