@@ -10,9 +10,14 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// DecodeText removes a byte-order mark, and converts the text to UTF-8 if that mark is of UTF-16.
+// DecodeText removes a byte-order mark, and converts the text to UTF-8 if that mark is of UTF-16. Damaged UTF-16 stays
+// as it is, so that a file that was cut off doesn't pass for a sound one.
 func DecodeText(data []byte) string {
-	text, _, _ := transform.String(unicode.BOMOverride(transform.Nop), string(data)) // it replaces what is invalid
+	raw := string(data)
+	text, _, _ := transform.String(unicode.BOMOverride(transform.Nop), raw) // it replaces what is invalid
+	if strings.Count(text, "\uFFFD") > strings.Count(raw, "\uFFFD") {
+		return raw
+	}
 	return text
 }
 
