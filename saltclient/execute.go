@@ -19,7 +19,7 @@ import (
 // Without a wrapper, the node learns about the command only through Salt: it fetches the minion's result (see
 // execute_results.go), and calls Salt's saltutil functions to find or stop the command.
 
-// CanExecute implements scheduler.DirectLauncher. Salt can run a command without a wrapper.
+// CanExecute implements scheduler.WrapperlessLauncher. Salt can run a command without a wrapper.
 func (m *Masters) CanExecute() bool { return true }
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing

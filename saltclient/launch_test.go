@@ -412,7 +412,7 @@ func TestStandbyCommand(t *testing.T) {
 }
 
 // If a target depends on minion data, machines must be checked before their standby wrappers receive a launch.
-func TestPrestarterByTargetType(t *testing.T) {
+func TestStandbyLauncherByTargetType(t *testing.T) {
 	m := NewMasters(Options{})
 	for kind, matchesByID := range map[string]bool{
 		"glob":      true,

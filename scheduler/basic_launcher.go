@@ -26,44 +26,44 @@ func (BasicLauncher) LaunchFailures(context.Context, model.LaunchID, []string) [
 	return nil
 }
 
-// StandbyKey implements [Prestarter]. No job can use a standby wrapper.
+// StandbyKey implements [StandbyLauncher]. No job can use a standby wrapper.
 func (BasicLauncher) StandbyKey(*model.Job) string { return "" }
 
-// StartStandby implements [Prestarter].
+// StartStandby implements [StandbyLauncher].
 func (BasicLauncher) StartStandby(context.Context, *model.Job, []string, time.Duration) error {
 	return nil
 }
 
-// NeedsMatchConfirmation implements [Prestarter]. No machine has to confirm its match.
+// NeedsMatchConfirmation implements [StandbyLauncher]. No machine has to confirm its match.
 func (BasicLauncher) NeedsMatchConfirmation(*model.Job) bool { return false }
 
-// ConfirmMatch implements [Prestarter].
+// ConfirmMatch implements [StandbyLauncher].
 func (BasicLauncher) ConfirmMatch(context.Context, *model.Job, []string, func(string)) error {
 	return nil
 }
 
-// CanExecute implements [DirectLauncher]. Every job gets a wrapper.
+// CanExecute implements [WrapperlessLauncher]. Every job gets a wrapper.
 func (BasicLauncher) CanExecute() bool { return false }
 
-// RefreshRoutes implements [DirectLauncher].
+// RefreshRoutes implements [WrapperlessLauncher].
 func (BasicLauncher) RefreshRoutes(context.Context, []string) {}
 
-// Execute implements [DirectLauncher].
+// Execute implements [WrapperlessLauncher].
 func (BasicLauncher) Execute(_ context.Context, launch *model.Launch, _ *model.Job, _ time.Time) ([]string, error) {
 	return launch.Machines, errLauncherNeedsWrapper
 }
 
-// FetchResults implements [DirectLauncher].
+// FetchResults implements [WrapperlessLauncher].
 func (BasicLauncher) FetchResults(context.Context, *model.Launch, *model.Job) ([]model.WrapperlessResult, error) {
 	return nil, errLauncherNeedsWrapper
 }
 
-// FindRunning implements [DirectLauncher].
+// FindRunning implements [WrapperlessLauncher].
 func (BasicLauncher) FindRunning(context.Context, *model.Launch, []string) ([]string, error) {
 	return nil, errLauncherNeedsWrapper
 }
 
-// Stop implements [DirectLauncher].
+// Stop implements [WrapperlessLauncher].
 func (BasicLauncher) Stop(context.Context, *model.Launch, []string, bool) error {
 	return errLauncherNeedsWrapper
 }
