@@ -47,7 +47,7 @@ type rightsCase struct {
 }
 
 func readCases(weakest int, prefix, paths string) (cases []rightsCase) {
-	for _, path := range strings.Fields(paths) {
+	for path := range strings.FieldsSeq(paths) {
 		cases = append(cases, rightsCase{weakest: weakest, route: "GET " + prefix + path})
 	}
 	return cases

@@ -70,7 +70,7 @@ func newSecretsRig(t *testing.T) *secretsRig {
 		r.secrets[run.Digest.String()[:shortDigest]] = "the digest of " + run.Job
 		return true
 	})
-	for _, kind := range strings.Fields("Env Warning Heartbeat Typo Output Command ExecEnv") {
+	for kind := range strings.FieldsSeq("Env Warning Heartbeat Typo Output Command ExecEnv") {
 		r.secrets["MarkerIn"+kind] = kind
 	}
 	return r

@@ -71,7 +71,7 @@ func (l *loader) readCalendarMapping(r *mapReader, f yamlField) calendars {
 
 		// readCalendar looks up the calendar's key in a mapReader, which searches linearly. Keep that fast with a
 		// mapping that holds only this calendar.
-		single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
+		single := &yamlValue{kind: kindMap, fields: []yamlField{entry}}
 		entryReader := newMapReader(&l.diagnosticReport, single, path)
 		out[entry.name] = l.readCalendar(entryReader, entry)
 	}

@@ -177,7 +177,7 @@ func (r jobReader) readBatchSize() {
 	}
 
 	// Parse the text before the "%" by the same rules as a quoted YAML integer.
-	number := &yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: strings.TrimSpace(percent)}
+	number := &yamlValue{kind: kindString, text: strings.TrimSpace(percent)}
 	n, ok := number.asInt()
 	if !ok || n < 1 || n > 100 {
 		r.reportError(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.describe())

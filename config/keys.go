@@ -14,7 +14,7 @@ import (
 // settingKeys returns the valid keys of the saltpeter_config section.
 var settingKeys = sync.OnceValue(func() map[string]bool {
 	// Read an empty section, and see which keys the reader looks up.
-	emptySection := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
+	emptySection := &yamlValue{kind: kindMap}
 	r := settingsReader{
 		newMapReader(new(diagnosticReport), emptySection, configKey),
 		&settingsWithJobDefaults{Settings: model.DefaultSettings()},

@@ -287,10 +287,10 @@ func (l *loader) mergeConfigSections() *yamlValue {
 		return nil
 	}
 	merged := &yamlValue{
-		yamlScalar: yamlScalar{kind: kindMap},
-		src:        l.configs[0].val.src,
-		line:       l.configs[0].val.line,
-		charCol:    l.configs[0].val.charCol,
+		kind:    kindMap,
+		src:     l.configs[0].val.src,
+		line:    l.configs[0].val.line,
+		charCol: l.configs[0].val.charCol,
 	}
 
 	first := make(map[string]yamlField) // the first definition of each key

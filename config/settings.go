@@ -70,7 +70,7 @@ func (l *loader) readSettings(section *yamlValue, channels []model.Channel) *set
 	}
 	s.Channels = channels
 	if section == nil {
-		section = &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
+		section = &yamlValue{kind: kindMap}
 	}
 
 	r := settingsReader{newMapReader(&l.diagnosticReport, section, configKey), s}

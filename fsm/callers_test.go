@@ -179,10 +179,9 @@ func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
 			h.configure(model.DefaultSettings(), plannedJob(), other)
 			machines := slices.Repeat([]string{"m"}, test.machines)
 			for i := range test.starts {
-				h.store.state.planned.put(&plannedStart{PlannedStart: model.PlannedStart{
+				h.store.state.planned.put(&plannedStart{
 					ID: fmt.Sprint("j_", i), Group: "g", State: model.StartCanceled, EndedMillis: h.now,
-					Request: model.StartRequest{Job: "j", Machines: machines},
-				}})
+					Request: model.StartRequest{Job: "j", Machines: machines}})
 			}
 			plan := func(job string) any {
 				request := model.StartRequest{Job: job, IdempotencyKey: job, At: plannedAt, Machines: []string{"m"}}

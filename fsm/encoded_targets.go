@@ -270,7 +270,7 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 	}
 
 	symbol := r.packed.symbols[c.hosts.At(i)]
-	t := target{machine: symbol.text, host: symbol.host, targetStatus: targetStatus{
+	t := target{machine: symbol.text, host: symbol.host,
 		State:          model.TargetState(v[colState]),
 		Flags:          targetFlags(v[colFlags]),
 		Code:           int32(v[colCode]),
@@ -278,8 +278,7 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 		Batch:          int32(v[colBatch]) - 1, // the column holds Batch + 1
 		NextSeq:        v[colNextSeq],
 		StoredBytes:    v[colStored],
-		TruncatedBytes: v[colTruncated],
-	}}
+		TruncatedBytes: v[colTruncated]}
 
 	// Each time is stored as an offset from the one before.
 	previous := r.batchBaseTime(t.Batch)

@@ -13,7 +13,7 @@ func (a *applier) newRun(j *job, def *model.Job, idSecond int64) *run {
 	s := a.s
 	s.LastRun++
 	settings := &s.revision.Settings
-	return &run{gen: s.gen, Run: model.Run{
+	return &run{gen: s.gen,
 		Num:             s.LastRun,
 		ID:              s.unusedRunID(j.Name, idSecond),
 		Job:             j.Name,
@@ -22,8 +22,7 @@ func (a *applier) newRun(j *job, def *model.Job, idSecond int64) *run {
 		ClaimedMillis:   a.env.Millis,
 		Term:            a.term,
 		HeartbeatMillis: settings.Heartbeat.Milliseconds(),
-		LostAfterMillis: settings.LostAfter.Milliseconds(),
-	}}
+		LostAfterMillis: settings.LostAfter.Milliseconds()}
 }
 
 // registerNewRun adds a new run to the replicated state.

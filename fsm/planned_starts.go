@@ -52,15 +52,13 @@ func (a *applier) planStart(j *job, def *model.Job, req *model.StartRequest) any
 	}
 
 	p := &plannedStart{
-		PlannedStart: model.PlannedStart{
-			ID:            a.s.unusedRunID(j.Name, req.At),
-			State:         model.StartPlanned,
-			Request:       *req,
-			Group:         j.Group,
-			Actor:         a.env.Actor,
-			Origin:        a.env.Origin,
-			PlannedMillis: a.env.Millis,
-		},
+		ID:            a.s.unusedRunID(j.Name, req.At),
+		State:         model.StartPlanned,
+		Request:       *req,
+		Group:         j.Group,
+		Actor:         a.env.Actor,
+		Origin:        a.env.Origin,
+		PlannedMillis: a.env.Millis,
 		AllowedGroups: a.env.Groups,
 		Notify:        def.Notify,
 		KeyPrefix:     a.keyPrefix(),

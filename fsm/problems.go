@@ -141,7 +141,7 @@ func compareProblems(a, b problem) int {
 
 // findProblem returns a problem of the job for reading only, or nil. The problem may have ended.
 func (j *job) findProblem(kind problemKind, machine string) *problem {
-	key := problem{Kind: kind, machineResult: machineResult{Machine: machine}}
+	key := problem{Kind: kind, Machine: machine}
 	i, found := slices.BinarySearchFunc(j.Problems, key, compareProblems)
 	if !found {
 		return nil

@@ -59,8 +59,8 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 		}
 		seen[typ] = true
 		inArray := false
-		for i := range typ.NumField() {
-			field := typ.Field(i)
+		for field := range typ.Fields() {
+			field := field
 			inArray = inArray || strings.Contains(field.Tag.Get("cbor"), "toarray")
 			line := fmt.Sprintf("%s.%s", typ, field.Name)
 			code, name := since.ParseTag(field)

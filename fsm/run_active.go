@@ -56,7 +56,7 @@ func (j *job) countActiveRunsExcept(ignoredRun *run) int {
 // busyMachines returns the machines on which the job is in progress. It maps each machine's name to the ID of its run.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
 	// Ask on behalf of an imaginary run that is newer than all real ones.
-	futureRun := &run{Run: model.Run{Num: math.MaxUint64, Job: job}}
+	futureRun := &run{Num: math.MaxUint64, Job: job}
 	return s.machinesBusyWithOtherRuns(futureRun)
 }
 

@@ -411,7 +411,7 @@ func TestUnusedRunIDWithManyRunsPerSecond(t *testing.T) {
 		if want := fmt.Sprint("j_", t0+i); name != want {
 			t.Fatalf("run ID = %s, want %s", name, want)
 		}
-		s.runs.add(&run{Run: model.Run{Num: uint64(i + 1), ID: name}})
+		s.runs.add(&run{Num: uint64(i + 1), ID: name})
 	}
 	if n := testing.AllocsPerRun(1, func() { s.unusedRunID("j", t0) }); n > 100 {
 		t.Errorf("unusedRunID made %v allocations after %d runs, want at most 100", n, runs)

@@ -117,7 +117,7 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 			}
 		})
 	}
-	r := &run{Run: model.Run{KilledBy: "ann", Counts: model.Counts{model.OK: 99, model.Killed: 1}}}
+	r := &run{KilledBy: "ann", Counts: model.Counts{model.OK: 99, model.Killed: 1}}
 	if got := r.computeOutcome(&model.Job{MinSuccess: 100}); got.state != model.RunKilled {
 		t.Errorf("killed run that meets the success threshold: outcome = %+v, want killed", got)
 	}

@@ -266,9 +266,9 @@ func (t *target) setStateAndExitCode(state model.TargetState) {
 
 func newWaitingTarget(name string) target {
 	return target{
-		machine:      unique.Make(name),
-		host:         noHostInfo,
-		targetStatus: targetStatus{Batch: noBatch, NextSeq: 1},
+		machine: unique.Make(name),
+		host:    noHostInfo,
+		Batch:   noBatch, NextSeq: 1,
 	}
 }
 

@@ -374,7 +374,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	j.FailureStreak = 1
 	h.store.state.AlertEvents = []model.Event{{Seq: 1}}
 	h.store.state.ClusterAlerts = []model.Alert{{Kind: model.AlertSalt}}
-	h.store.state.lastRestore = lastRestoreResult{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
+	h.store.state.lastRestore = lastRestoreResult{ID: "r", Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}
 	mustAccept(t, h.apply(&RestorePart{
 		ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")}),
 	}))
@@ -406,22 +406,20 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.ReconnectedTargets = 1
 	r.IgnoredUnreachable = 1
 	*r.mutableTarget(0) = target{
-		machine: r.targetAt(0).machine,
-		host:    unique.Make(hostInfo{"b", "h", "v"}),
-		nonce:   &model.Nonce{1},
-		targetStatus: targetStatus{
-			State:          model.Failed,
-			Flags:          0x7f,
-			Code:           1,
-			Signal:         9,
-			GrantedMillis:  1,
-			StartedMillis:  1,
-			EndedMillis:    1,
-			NextSeq:        2,
-			StoredBytes:    1,
-			TruncatedBytes: 1,
-			Text:           "t",
-		},
+		machine:        r.targetAt(0).machine,
+		host:           unique.Make(hostInfo{"b", "h", "v"}),
+		nonce:          &model.Nonce{1},
+		State:          model.Failed,
+		Flags:          0x7f,
+		Code:           1,
+		Signal:         9,
+		GrantedMillis:  1,
+		StartedMillis:  1,
+		EndedMillis:    1,
+		NextSeq:        2,
+		StoredBytes:    1,
+		TruncatedBytes: 1,
+		Text:           "t",
 	}
 	return h
 }
@@ -475,10 +473,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.awaited.Set(machineAwaitingCatchUp{Job: "a", Machine: "m", Tries: 1})
 	h.store.state.planned.put(&plannedStart{
 		TokenHash: &model.Digest{1}, KeyPrefix: "token t ",
-		PlannedStart: model.PlannedStart{
-			ID: "a_2", State: "s", Request: model.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",
-			PlannedMillis: 1, EndedMillis: 1, Text: "t",
-		},
+		ID: "a_2", State: "s", Request: model.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",
+		PlannedMillis: 1, EndedMillis: 1, Text: "t",
 		AllowedGroups: []string{"g"},
 		Notify:        []string{"ops"},
 	})

@@ -311,7 +311,7 @@ func newState(p runPackingConfig) *state {
 		startKeysByTime: newTimeIndex[string](),
 		nodes:           newOrderedMap[string, NodeRecord](),
 		tokens:          newOrderedMap[string, model.Token](),
-		clusterMetadata: clusterMetadata{FeedNext: 1},
+		FeedNext:        1,
 		windows:         newWindowSet(nil),
 	}
 	s.updateHistoryLimits()

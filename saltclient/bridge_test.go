@@ -101,7 +101,7 @@ func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script strin
 func bridgePIDs(b *Bridge) []int {
 	text, _ := os.ReadFile(filepath.Join(b.opts.ConfigDir, "pids"))
 	var out []int
-	for _, f := range strings.Fields(string(text)) {
+	for f := range strings.FieldsSeq(string(text)) {
 		pid, _ := strconv.Atoi(f)
 		out = append(out, pid)
 	}

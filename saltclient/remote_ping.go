@@ -84,10 +84,10 @@ func (req *remoteRequest) ping(ctx context.Context, master Master) ([]string, er
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	collector := &pingCollector{
-		pingOptions: pingOptions{idleTimeout: req.Quiet, onReply: replies.add},
-		total:       len(req.Minions),
-		cancel:      cancel,
-		up:          make(map[string]bool, len(req.Minions)),
+		idleTimeout: req.Quiet, onReply: replies.add,
+		total:  len(req.Minions),
+		cancel: cancel,
+		up:     make(map[string]bool, len(req.Minions)),
 	}
 	ping := Ping{Minions: req.Minions, Filter: req.Target, CoversMostMatches: req.Most, IdleTimeout: req.Quiet}
 	err := master.Ping(pingCtx, ping, collector.handleReply)

@@ -52,7 +52,7 @@ func newRemote(master *recordingMaster, newestTerm uint64) *RemoteMaster {
 func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master := &recordingMaster{
-			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+			name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"},
 		}
 		r := newRemote(master, 5)
 		ctx := t.Context()
@@ -111,7 +111,7 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 func TestRemotePingIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master := &recordingMaster{
-			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+			name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"},
 		}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
@@ -127,7 +127,7 @@ func TestRemotePingIdleTimeout(t *testing.T) {
 
 func TestRemoteWithHungMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		master := &recordingMaster{stubMaster: stubMaster{name: "m", hangs: true}}
+		master := &recordingMaster{name: "m", hangs: true}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		start := time.Now()
@@ -195,7 +195,7 @@ func (s *deadlineMaster) Publish(ctx context.Context, p *Publication) ([]string,
 }
 
 func TestRemoteRejectsOlderTerm(t *testing.T) {
-	master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1"}}}
+	master := &recordingMaster{name: "m", keys: []string{"m1"}}
 	_, err := newRemote(master, 6).Publish(t.Context(), &Publication{Target: TargetExpression{Type: "glob"}})
 	if !errors.Is(err, ErrUnreachable) || master.published != nil {
 		t.Errorf("Publish by a deposed leader = %v, want ErrUnreachable and nothing published", err)
@@ -240,7 +240,7 @@ func TestRemoteTransportErrors(t *testing.T) {
 func TestRemotePingReportsRepliesEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master := &recordingMaster{
-			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+			name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"},
 		}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }

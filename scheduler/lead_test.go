@@ -226,7 +226,7 @@ func TestMissingDefinitionDoesNotBlockOtherRuns(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
-		h.model.order, h.model.runs[1] = []uint64{1}, &modelRun{Run: model.Run{Num: 1, ID: "lost_1"}}
+		h.model.order, h.model.runs[1] = []uint64{1}, &modelRun{Num: 1, ID: "lost_1"}
 		h.lead()
 		time.Sleep(61 * time.Second)
 		if status := h.sched.Status(); status.UnfinishedRuns != 2 || status.WatchedTargets != 2 {

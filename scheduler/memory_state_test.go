@@ -77,7 +77,7 @@ func (m *stateModel) claim(c *model.Claim) model.ClaimResult {
 func (m *stateModel) createRun(j *modelJob, tick int64, cause string) uint64 {
 	num := uint64(len(m.order) + 1)
 	m.order = append(m.order, num)
-	m.runs[num] = &modelRun{Run: model.Run{
+	m.runs[num] = &modelRun{
 		Num:             num,
 		ID:              fmt.Sprintf("%s_%d", j.job.Name, tick),
 		Job:             j.job.Name,
@@ -85,8 +85,7 @@ func (m *stateModel) createRun(j *modelJob, tick int64, cause string) uint64 {
 		Tick:            tick,
 		Cause:           cause,
 		ClaimedMillis:   time.Now().UnixMilli(),
-		LostAfterMillis: m.settings.LostAfter.Milliseconds(),
-	}}
+		LostAfterMillis: m.settings.LostAfter.Milliseconds()}
 	return num
 }
 

@@ -11,7 +11,7 @@ func referenceFilter(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		last := ""
-		for _, s := range strings.Split(line, "\r") {
+		for s := range strings.SplitSeq(line, "\r") {
 			if s != "" {
 				last = s
 			}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -82,9 +83,7 @@ func (d *memDisk) crash(powerLoss bool) {
 		n.loseUnsynced(d.randIntN)
 	}
 	d.durable = make(map[string]*memInode)
-	for path, n := range d.files {
-		d.durable[path] = n
-	}
+	maps.Copy(d.durable, d.files)
 }
 
 func mapKeys(dirs ...map[string]*memInode) func(func(string) bool) {

@@ -29,7 +29,7 @@ func (env *fakeReaderEnv) add(seqs ...uint64) {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	for _, seq := range seqs {
-		env.events = append(env.events, Record{Event: model.Event{Seq: seq, Type: model.EventRunClaimed}})
+		env.events = append(env.events, Record{Seq: seq, Type: model.EventRunClaimed})
 	}
 	close(env.moved)
 	env.moved = make(chan struct{})

@@ -48,7 +48,7 @@ func newSampleFleet() *fakeFleet {
 		{
 			Job:   "backup_databases",
 			Group: "db",
-			Alert: model.Alert{Kind: "failed", Text: "2 of 3 failed", Channels: []string{"ops"}},
+			Kind:  "failed", Text: "2 of 3 failed", Channels: []string{"ops"},
 		},
 	})
 	return f
@@ -153,9 +153,9 @@ func (m fakeMembers) Cluster(ctx context.Context) (api.Cluster, error) {
 	}
 	for i, state := range []string{"leader", "follower", "unreachable"} {
 		c.Members = append(c.Members, api.ClusterMember{
-			Member: api.Member{Name: fmt.Sprint("sp-", i+1), Voter: true, ConfigDigest: []string{"9f2c", "b", ""}[i]},
-			State:  state,
-			Lag:    &lag,
+			Name: fmt.Sprint("sp-", i+1), Voter: true, ConfigDigest: []string{"9f2c", "b", ""}[i],
+			State: state,
+			Lag:   &lag,
 		})
 	}
 	return c, nil

@@ -67,7 +67,7 @@ func TestNotificationsPageDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	update := model.Event{
 		Type: model.EventAlertRaised, State: "failed", Job: "dump", Report: &model.ProblemReport{HasOnlyEnded: true},
 	}
-	f.SetAlerts([]model.JobAlert{{Job: "dump", Alert: model.Alert{Kind: model.AlertFailed}}}, update)
+	f.SetAlerts([]model.JobAlert{{Job: "dump", Kind: model.AlertFailed}}, update)
 
 	page := assertPageContains(t, newHandler(t, f), "/ui/notifications", ">update<", ">unsteady<")
 

@@ -32,7 +32,7 @@ type saltStateList struct {
 func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
 	ctx, cancel := context.WithTimeout(ctx, saltStatesTimeout)
 	defer cancel()
-	search := summary.SaltStateSearch{Search: summary.Search{Limit: maxListedSaltStates}, Run: run}
+	search := summary.SaltStateSearch{Limit: maxListedSaltStates, Run: run}
 	states, err := p.state.SaltStates(ctx, search)
 	wasFullyRead := err == nil && states.Complete && !states.Truncated
 	hasMore := states.Total > len(states.Items)

@@ -58,7 +58,7 @@ func (c *stateSnapshotCache) get(
 		if snap == nil || snap.isExpired(minIndex) {
 			snap = &stateSnapshot{
 				createdAt: time.Now(),
-				future:    future[*summary.Summarizer]{done: make(chan struct{})},
+				done:      make(chan struct{}),
 				views:     map[string]*future[*renderedView]{},
 			}
 			c.current = snap

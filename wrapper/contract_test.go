@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/syscollective/saltpeter/internal/model"
@@ -63,10 +64,8 @@ func receiveType(ctx context.Context, l Link, types ...wire.Type) (*wire.Message
 		if err != nil {
 			return nil, err
 		}
-		for _, want := range types {
-			if msg.Type == want {
-				return msg, nil
-			}
+		if slices.Contains(types, msg.Type) {
+			return msg, nil
 		}
 	}
 }

@@ -100,7 +100,7 @@ func dialFirstUsable(
 func dialGateway(ctx context.Context, dialer Dialer, url string, validate func(*wire.Message) error) dialResult {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	result := dialResult{gatewayConn: gatewayConn{url: url}}
+	result := dialResult{url: url}
 	if result.link, result.err = dialer.Dial(ctx, url); result.err != nil {
 		return result
 	}

@@ -159,11 +159,11 @@ func (n *Node) BlockOnResource(run *model.Run, holder *model.Run, resource strin
 	n.updateState(func(state *fakeState) {
 		state.waitReasons = map[uint64]string{run.Num: resource + " (2nd in line)"}
 		state.resources = []model.ResourceUse{{
-			Name:     resource,
-			Resource: model.Resource{Slots: 1},
-			Used:     1,
-			Holders:  []model.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}},
-			Waiting:  []model.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
+			Name:    resource,
+			Slots:   1,
+			Used:    1,
+			Holders: []model.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}},
+			Waiting: []model.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
 		}}
 	})
 }

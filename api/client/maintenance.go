@@ -21,7 +21,7 @@ type MaintenancePlan struct {
 }
 
 func (p MaintenancePlan) body() api.MaintenanceBody {
-	body := api.MaintenanceBody{PauseBody: api.PauseBody{Reason: p.Reason}}
+	body := api.MaintenanceBody{Reason: p.Reason}
 	if !p.From.IsZero() {
 		body.From = api.TimeOf(p.From)
 	}

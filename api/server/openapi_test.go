@@ -31,7 +31,7 @@ type fakeBackends struct {
 func (fakeBackends) Cluster(context.Context) (api.Cluster, error) {
 	n := int64(3)
 	return api.Cluster{
-		Members:   []api.ClusterMember{{Member: api.Member{Name: "sp-1"}, ClockOffsetMillis: &n}},
+		Members:   []api.ClusterMember{{Name: "sp-1", ClockOffsetMillis: &n}},
 		Schedules: &api.Schedules{Jobs: 1},
 	}, nil
 }

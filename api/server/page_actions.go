@@ -88,7 +88,7 @@ func (p *PageRequest) SetWindow(
 	ctx context.Context, scope, name string, isPause bool, reason string, endTime api.Time,
 ) (api.Window, error) {
 	return p.setMaintenanceOrPause(ctx, scope, model.Window{Name: name, Pause: isPause},
-		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}})
+		api.MaintenanceBody{Reason: reason, Until: endTime})
 }
 
 // PlanMaintenance sets a maintenance window from startTime to endTime. If startTime is 0, the window begins now. If
@@ -97,7 +97,7 @@ func (p *PageRequest) PlanMaintenance(
 	ctx context.Context, scope, name, reason string, startTime, endTime api.Time,
 ) (api.Window, error) {
 	return p.setMaintenanceOrPause(ctx, scope, model.Window{Name: name},
-		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}, From: startTime})
+		api.MaintenanceBody{Reason: reason, Until: endTime, From: startTime})
 }
 
 func (p *PageRequest) setMaintenanceOrPause(

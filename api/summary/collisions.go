@@ -47,13 +47,11 @@ func findOverruns(jobs []jobForecast) (conflicts []predictedRunConflict) {
 			continue
 		}
 		conflicts = append(conflicts, predictedRunConflict{
-			Collision: api.Collision{
-				Kind:        api.CollisionOverrun,
-				At:          api.Time(job.firstOverrun),
-				UsualMillis: job.history.Expected.Milliseconds(),
-				Overlap:     overlapPolicy(job.Job),
-			},
-			runs: []*predictedRun{{job: job}}, // a placeholder that only identifies the job
+			Kind:        api.CollisionOverrun,
+			At:          api.Time(job.firstOverrun),
+			UsualMillis: job.history.Expected.Milliseconds(),
+			Overlap:     overlapPolicy(job.Job),
+			runs:        []*predictedRun{{job: job}}, // a placeholder that only identifies the job
 		})
 	}
 	return conflicts

@@ -44,13 +44,11 @@ func (f *runForecaster) findMachineConflicts(
 		}
 		lastToStart := set.runs[len(set.runs)-1]
 		found = append(found, predictedRunConflict{
-			Collision: api.Collision{
-				At:           api.Time(lastToStart.at),
-				Needed:       len(set.runs), // each run takes one slot of a per-machine resource
-				Machines:     firstN(set.machines, set.machineCount),
-				MachineCount: set.machineCount,
-			},
-			runs: set.runs,
+			At:           api.Time(lastToStart.at),
+			Needed:       len(set.runs), // each run takes one slot of a per-machine resource
+			Machines:     firstN(set.machines, set.machineCount),
+			MachineCount: set.machineCount,
+			runs:         set.runs,
 		})
 	}
 	return found

@@ -19,7 +19,7 @@ func TestMachineThatWasNeverLaunchedHasNoDuration(t *testing.T) {
 
 func TestMergedGroupHasEarliestStartAndShortestSilence(t *testing.T) {
 	newGroup := func(millis int64) *machineGroup {
-		return &machineGroup{MachineGroup: api.MachineGroup{Started: api.Time(millis), SilentMillis: millis}}
+		return &machineGroup{Started: api.Time(millis), SilentMillis: millis}
 	}
 	for _, tc := range []struct{ first, second, want int64 }{{2, 1, 1}, {1, 2, 1}, {0, 2, 2}, {2, 0, 2}, {0, 0, 0}} {
 		group := newGroup(tc.first)

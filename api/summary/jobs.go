@@ -79,9 +79,7 @@ func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLin
 	for _, skip := range s.View.LastSkips(j.Job.Name, farFuture, maxJobStarts) {
 		apiSkip := SkipOf(&skip)
 		starts = append(starts, api.JobStart{
-			RunSummary: api.RunSummary{
-				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: unixSecondsToAPITime(skip.Last),
-			},
+			Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: unixSecondsToAPITime(skip.Last),
 			Skip: &apiSkip,
 		})
 	}

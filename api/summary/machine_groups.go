@@ -93,7 +93,7 @@ func (g *machineGrouper) addTarget(t *model.Target) *machineGroup {
 	if group == nil {
 		// SimilarOutput says that the machines' output is similar. IdenticalOutput says that it differs only in their
 		// own names.
-		group = &machineGroup{tail: tail, MachineGroup: api.MachineGroup{
+		group = &machineGroup{tail: tail,
 			State:           t.State.String(),
 			Code:            t.Code,
 			Signal:          t.Signal,
@@ -101,8 +101,7 @@ func (g *machineGrouper) addTarget(t *model.Target) *machineGroup {
 			SimilarOutput:   key.outputRead,
 			IdenticalOutput: key.outputRead,
 			EndReason:       t.EndReason.String(),
-			Rebooting:       key.rebooting,
-		}}
+			Rebooting:       key.rebooting}
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}

@@ -173,9 +173,7 @@ func (g *outputLineGrouper) addRun(r *model.Run, runGroups *runLineGroups) {
 			// For empty lines, addLine puts the state and exit code after a newline. They are not part of the pattern.
 			pattern, _, _ := strings.Cut(key, "\n")
 			total = &outputLineGroup{
-				Message: api.Message{
-					Pattern: failure.Shorten(pattern), First: runGroup.firstTime, Chart: make([]int, len(g.out.Chart)),
-				},
+				Pattern: failure.Shorten(pattern), First: runGroup.firstTime, Chart: make([]int, len(g.out.Chart)),
 			}
 			g.byKey[key] = total
 		}

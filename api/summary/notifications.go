@@ -67,16 +67,14 @@ func notificationOfEvent(v View, e *model.Event, isDone notificationDonePredicat
 		Time:     api.Time(e.Millis),
 		Resolved: e.Type == model.EventAlertEnded,
 		Waiting:  []string{},
-		Alert: api.Alert{
-			Kind:     e.State, // an alert's event carries the kind of alert in State
-			Job:      e.Job,
-			Group:    e.Group,
-			Run:      e.Run,
-			Name:     e.Name,
-			Since:    api.Time(e.SinceMillis),
-			Text:     e.Text,
-			Channels: []string{},
-		},
+		Kind:     e.State, // an alert's event carries the kind of alert in State
+		Job:      e.Job,
+		Group:    e.Group,
+		Run:      e.Run,
+		Name:     e.Name,
+		Since:    api.Time(e.SinceMillis),
+		Text:     e.Text,
+		Channels: []string{},
 	}
 	if e.Report != nil {
 		notification.Update = e.Report.HasOnlyEnded

@@ -42,8 +42,8 @@ func IsRemovedJob(v View, name string) (removed bool) {
 // for example because the job was removed.
 func newPlaceholderJob(name, group string) *jobWithHistory {
 	return &jobWithHistory{
-		JobStatus: model.JobStatus{Job: &model.Job{Name: name, Group: group, OneOff: true}},
-		history:   &index.Job{},
+		Job:     &model.Job{Name: name, Group: group, OneOff: true},
+		history: &index.Job{},
 	}
 }
 

@@ -102,7 +102,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 			*states = runSaltStates{}
 		}
 		inRun = &saltStateAggregate{
-			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
+			Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause,
 			firstMachine: machine,
 		}
 		(*states)[key] = inRun

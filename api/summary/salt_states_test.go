@@ -31,15 +31,15 @@ func TestSaltStates(t *testing.T) {
 	}{
 		"all":       {want: []string{renderError, failure, vhost1, vhost2}},
 		"result":    {summary.SaltStateSearch{Results: []string{api.SaltStateFailed}}, []string{failure}},
-		"text":      {summary.SaltStateSearch{Search: summary.Search{Text: "host-2"}}, []string{vhost2}},
-		"any case":  {summary.SaltStateSearch{Search: summary.Search{Text: "Host-2"}}, []string{vhost2}},
-		"limit":     {summary.SaltStateSearch{Search: summary.Search{Limit: 1}}, []string{renderError}},
+		"text":      {summary.SaltStateSearch{Text: "host-2"}, []string{vhost2}},
+		"any case":  {summary.SaltStateSearch{Text: "Host-2"}, []string{vhost2}},
+		"limit":     {summary.SaltStateSearch{Limit: 1}, []string{renderError}},
 		"other job": {summary.SaltStateSearch{Run: other.ID}, nil},
 		"one run": {
 			summary.SaltStateSearch{Run: older.ID}, []string{"changed file.managed vhost-1: 1 runs on [web-1]", vhost2},
 		},
 		"machine": {
-			summary.SaltStateSearch{Search: summary.Search{RunQuery: summary.RunQuery{Machines: []string{"*-3"}}}},
+			summary.SaltStateSearch{Machines: []string{"*-3"}},
 			[]string{renderError},
 		},
 	} {
@@ -65,7 +65,7 @@ func TestSaltStatesReportVaryingCauses(t *testing.T) {
 			"failed x.y same: disk full\nfailed x.y by-machine: code %d\nfailed x.y by-run: new cause\n", i))
 	}
 	states, err := newSearchSummarizer(t, n).SaltStates(t.Context(),
-		summary.SaltStateSearch{Search: summary.Search{Text: "x.y"}})
+		summary.SaltStateSearch{Text: "x.y"})
 	var got []string
 	for _, s := range states.Items {
 		got = append(got, s.CauseText())

@@ -85,7 +85,7 @@ func TestMessagesGroupsFailedMachines(t *testing.T) {
 		t.Errorf("messages = %q, end %+v, %v, want the complete groups of 40 machines", got, all.SearchEnd, err)
 	}
 	partial, err := summarizer.GroupOutputLines(t.Context(), summary.Search{
-		Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}},
+		Budget: 1, Machines: []string{"web-1"},
 	})
 	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 ||
 		partial.Items[0].Pattern != "disk full" {

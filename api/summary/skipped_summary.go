@@ -135,12 +135,11 @@ type skippedStartGroup struct {
 }
 
 func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGroup {
-	return &skippedStartGroup{SkipSummary: api.SkipSummary{
+	return &skippedStartGroup{
 		Reason: reason,
 		Group:  first.Job.Group,     // the job group from the configuration
 		First:  api.Time(farFuture), // add lowers it
-		Jobs:   []string{},
-	}}
+		Jobs:   []string{}}
 }
 
 // add adds one of job j's skip records to the group's totals. Skips before sinceUnix are not counted. The caller must

@@ -20,7 +20,7 @@ import (
 // Each alert about the cluster names the affected nodes and the cause.
 func TestDetectProblems(t *testing.T) {
 	member := func(id, state string) api.ClusterMember {
-		return api.ClusterMember{Member: api.Member{ID: id, Name: "sp-" + id}, State: state}
+		return api.ClusterMember{ID: id, Name: "sp-" + id, State: state}
 	}
 	var cl api.Cluster
 	var hosts map[string]health.HostReport
@@ -67,8 +67,8 @@ func TestDetectProblems(t *testing.T) {
 
 func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 	members := []api.ClusterMember{
-		{Member: api.Member{Name: "sp-1"}},
-		{Member: api.Member{Name: "sp-2"}, Diverged: true},
+		{Name: "sp-1"},
+		{Name: "sp-2", Diverged: true},
 	}
 	w := Watcher{
 		State: apptest.NewStore(t, nil).Store,
@@ -100,8 +100,8 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := []api.ClusterMember{
-				{Member: api.Member{Name: "sp-2", UnfitReason: test.otherFault}},
-				{Member: api.Member{Name: "sp-3"}, State: "unreachable"},
+				{Name: "sp-2", UnfitReason: test.otherFault},
+				{Name: "sp-3", State: "unreachable"},
 			}
 			w := Watcher{
 				State: store.Store,

@@ -49,7 +49,7 @@ func TestNodeIsNotMissedWhileItsHostReboots(t *testing.T) {
 				status := api.Cluster{Leader: "n3", Voters: 3}
 				for _, node := range []string{"n1", "n2", "n3"} {
 					r.store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: node, Name: node, Host: "host-" + node}})
-					status.Members = append(status.Members, api.ClusterMember{Member: api.Member{ID: node, Name: node}})
+					status.Members = append(status.Members, api.ClusterMember{ID: node, Name: node})
 				}
 				status.Members[0].State = "unreachable"
 				r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) { return status, nil }
@@ -108,7 +108,7 @@ func TestRebootHidesNothingThatItsNodeReports(t *testing.T) {
 				patch.Reboot = &model.Reboot{Command: "go down"}
 				r := newLeaderRig(t, patch)
 				r.store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: "n1", Name: "n1"}})
-				status := api.Cluster{Members: []api.ClusterMember{{Member: api.Member{ID: "n1", Name: "n1"}}}}
+				status := api.Cluster{Members: []api.ClusterMember{{ID: "n1", Name: "n1"}}}
 				host := healthy
 				test.change(&status.Members[0], &host)
 				r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {

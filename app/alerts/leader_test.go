@@ -35,7 +35,7 @@ func newLeaderRig(t *testing.T, others ...*model.Job) *leaderRig {
 	store, stop := startWatch(t, noProblem, append([]*model.Job{job}, others...)...)
 	stop()
 
-	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, SaltFault: noProblem}}
+	r := &leaderRig{t: t, store: store, State: store.Store, Wall: time.Now, SaltFault: noProblem}
 	r.HasHadSuspect = func(uint64) bool { return false }
 	r.RefusesOutput = r.isDiskFull.Load
 	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
@@ -43,7 +43,7 @@ func newLeaderRig(t *testing.T, others ...*model.Job) *leaderRig {
 		if r.isDiskFull.Load() {
 			host.DiskFree = 0
 		}
-		status := api.Cluster{Members: []api.ClusterMember{{Member: api.Member{ID: "1", Name: "n1"}}}}
+		status := api.Cluster{Members: []api.ClusterMember{{ID: "1", Name: "n1"}}}
 		if r.isSilent.Load() {
 			status.Members[0].State = "unreachable"
 			return status, nil
@@ -211,7 +211,7 @@ func TestShortOutagesOfDifferentNodesDoNotAddUp(t *testing.T) {
 		r := newLeaderRig(t)
 		var down atomic.Int32
 		r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
-			member := api.ClusterMember{Member: api.Member{Name: fmt.Sprint("n", down.Load())}, State: "unreachable"}
+			member := api.ClusterMember{Name: fmt.Sprint("n", down.Load()), State: "unreachable"}
 			return api.Cluster{Leader: "leader", Voters: 3, Members: []api.ClusterMember{member}}, nil
 		}
 		r.lead()

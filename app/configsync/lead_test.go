@@ -367,7 +367,7 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 		n.writeJob("k")
 		for _, dryRun := range []bool{true, false} {
 			got, err := n.Reload(n.t.Context(), ReloadRequest{
-				ReplacePushed: true, DryRun: dryRun, Actor: model.Actor{Name: "bob"},
+				ReplacePushed: true, DryRun: dryRun, Name: "bob",
 			})
 			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 ||
 				!slices.Equal(got.Changes.Added, []string{"k"}) || leader.ActiveRevision().Pushed != dryRun {
@@ -516,7 +516,7 @@ func TestReload(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, force := range []bool{false, true} {
 			start := time.Now()
-			got, err := n.Reload(n.t.Context(), ReloadRequest{Actor: model.Actor{Name: "ann"}, Force: force})
+			got, err := n.Reload(n.t.Context(), ReloadRequest{Name: "ann", Force: force})
 			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force ||
 				time.Since(start) > time.Second {
 				t.Errorf("force %t: got %+v, %v after %s, want active only if forced, within 1s",

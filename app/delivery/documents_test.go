@@ -267,8 +267,8 @@ func TestNotificationsNameMachinesOfKilledRetry(t *testing.T) {
 func TestRepeatedFailureAlertWithoutRunHasNoCount(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	alert := &model.JobAlert{
-		Job:   "j",
-		Alert: model.Alert{Kind: model.AlertFailed, Run: "j_1", Millis: 1_795_392_000_000},
+		Job:  "j",
+		Kind: model.AlertFailed, Run: "j_1", Millis: 1_795_392_000_000,
 	}
 	if got := newAlertRaisedEvent(store.View(), alert).Code; got != 0 {
 		t.Errorf("Code = %d, want 0", got)

@@ -172,15 +172,13 @@ func (w *EventForwarder) newNodeRecord(
 	kind model.AlertKind, eventType model.EventType, since, at time.Time, text string,
 ) sinks.Record {
 	return sinks.Record{
-		Encoded: fmt.Append(nil, w.NodeName, eventType, since.UnixMilli()), // determines the message's ID
-		Event: model.Event{
-			Type:        eventType,
-			Millis:      at.UnixMilli(),
-			SinceMillis: since.UnixMilli(),
-			State:       string(kind),
-			Name:        w.NodeName,
-			Text:        text,
-		},
+		Encoded:     fmt.Append(nil, w.NodeName, eventType, since.UnixMilli()), // determines the message's ID
+		Type:        eventType,
+		Millis:      at.UnixMilli(),
+		SinceMillis: since.UnixMilli(),
+		State:       string(kind),
+		Name:        w.NodeName,
+		Text:        text,
 	}
 }
 

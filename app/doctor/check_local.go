@@ -105,6 +105,6 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapp
 // newSimulatedMachineChecker returns a checker for a simulated machine. The output of the local wrapper's self-check
 // stands in for the machine's reply.
 func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localWrapperSelfCheck, machine string) *machineChecker {
-	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
+	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Stdout: string(c.out)}}
 	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}
 }

@@ -10,7 +10,7 @@ import (
 
 func TestDiagnosisNamesDeadNodesAndDamagedFiles(t *testing.T) {
 	status := api.Cluster{Members: []api.ClusterMember{
-		{Member: api.Member{Name: "n1"}, State: "unreachable"}, {Member: api.Member{ID: "2", Name: "n2"}},
+		{Name: "n1", State: "unreachable"}, {ID: "2", Name: "n2"},
 	}}
 	var f findings
 

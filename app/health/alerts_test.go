@@ -42,8 +42,8 @@ func TestEachCauseIsOneAlert(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := []api.ClusterMember{
-				{Member: api.Member{ID: "1", Name: "n1", Voter: true, Leader: true}},
-				{Member: api.Member{ID: "2", Name: "n2", Voter: true}},
+				{ID: "1", Name: "n1", Voter: true, Leader: true},
+				{ID: "2", Name: "n2", Voter: true},
 			}
 			facts := Facts{Status: &api.Cluster{Leader: "n1", Voters: 2, Members: members}}
 			var host HostReport
@@ -64,7 +64,7 @@ func TestEachNodeHasItsOwnAlerts(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		facts.Hosts[name] = HostReport{DiskTotal: 100, Faults: []string{"x"}, SaltFault: "refused"}
 		facts.Status.Members = append(facts.Status.Members, api.ClusterMember{
-			Member:   api.Member{ID: name, Name: name, Voter: true, UnfitReason: behindLeader},
+			ID: name, Name: name, Voter: true, UnfitReason: behindLeader,
 			Diverged: true, ClockOffsetMillis: new(int64(-9000)),
 		})
 	}

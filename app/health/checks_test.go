@@ -15,9 +15,9 @@ func newHealthyCluster() (*api.Cluster, map[string]HostReport) {
 	reports := map[string]HostReport{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m := api.ClusterMember{
-			Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"},
-			State:  "follower",
-			Lag:    &lag,
+			Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d",
+			State: "follower",
+			Lag:   &lag,
 		}
 		if name == "n1" {
 			m.Leader = true

@@ -35,7 +35,7 @@ func TestMissingReserveIsTimedForEachNode(t *testing.T) {
 	var admin ClusterAdmin
 	var result api.Health
 	for second, name := range []string{"n1", "n2"} {
-		members := []api.ClusterMember{{Member: api.Member{Name: name}, State: "unreachable"}}
+		members := []api.ClusterMember{{Name: name, State: "unreachable"}}
 		result = health.CheckCluster(&api.Cluster{Leader: "n3", Voters: 3, Members: members}, nil, nil)
 		admin.checked.Store(admin.lastCheck().next(result, time.Unix(int64(second), 0)))
 	}

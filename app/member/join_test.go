@@ -14,8 +14,8 @@ func (instanceOnlyCluster) InstanceID() string { return "self" }
 
 // One of the join addresses may lead to the node itself, which always has the same key.
 func TestJoinKeyMismatchIgnoresOwnResponse(t *testing.T) {
-	own := joinResponseOrError{JoinResponse: cluster.JoinResponse{Instance: "self", Outcome: cluster.RetryLater}}
-	sameKey := joinResponseOrError{JoinResponse: cluster.JoinResponse{Instance: "b", Outcome: cluster.RetryLater}}
+	own := joinResponseOrError{Instance: "self", Outcome: cluster.RetryLater}
+	sameKey := joinResponseOrError{Instance: "b", Outcome: cluster.RetryLater}
 	otherKey := joinResponseOrError{err: keys.ErrOtherKey}
 	for name, test := range map[string]struct {
 		responses []joinResponseOrError

@@ -237,16 +237,14 @@ func memberStatus(
 	m cluster.Member, record fsm.NodeRecord, report, leader health.StatusResult, isLeader bool,
 ) api.ClusterMember {
 	out := api.ClusterMember{
-		Self:  m.Self,
-		State: "unreachable",
-		Member: api.Member{
-			ID:           m.ID,
-			Address:      m.Addr,
-			Voter:        m.Voter,
-			Leader:       isLeader,
-			Version:      record.Version,
-			ConfigDigest: record.FilesDigest,
-		},
+		Self:         m.Self,
+		State:        "unreachable",
+		ID:           m.ID,
+		Address:      m.Addr,
+		Voter:        m.Voter,
+		Leader:       isLeader,
+		Version:      record.Version,
+		ConfigDigest: record.FilesDigest,
 	}
 	// A standalone node has its ID in place of an address.
 	if m.Addr == m.ID {

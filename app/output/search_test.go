@@ -143,8 +143,8 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 		{},
 		{Limit: 3},
 		{Budget: 1},
-		{RunQuery: summary.RunQuery{Job: "a"}, Limit: 7},
-		{RunQuery: summary.RunQuery{Machines: []string{"m1"}}, Limit: 7},
+		{Job: "a", Limit: 7},
+		{Machines: []string{"m1"}, Limit: 7},
 	} {
 		q.Text = "TimeOut"
 		q.IgnoreCase = true

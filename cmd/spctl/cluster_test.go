@@ -40,14 +40,12 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 		},
 		Members: []api.ClusterMember{
 			{
-				Member: api.Member{
-					Name:         "sp-1",
-					ID:           "1",
-					Address:      "10.0.1.11:8890",
-					Voter:        true,
-					Version:      "1.3.2",
-					ConfigDigest: "old",
-				},
+				Name:              "sp-1",
+				ID:                "1",
+				Address:           "10.0.1.11:8890",
+				Voter:             true,
+				Version:           "1.3.2",
+				ConfigDigest:      "old",
 				State:             "follower",
 				Applied:           new(uint64(93)),
 				ContactMillis:     &contact,
@@ -55,26 +53,22 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 				Lag:               &lag,
 			},
 			{
-				Member: api.Member{
-					Name:         "sp-2",
-					ID:           "2",
-					Address:      "10.0.1.12:8890",
-					Voter:        true,
-					Leader:       true,
-					Version:      "1.4.0",
-					ConfigDigest: "new",
-				},
-				State:    "leader",
-				Applied:  new(uint64(100)),
-				Self:     true,
-				DiskUsed: &disk,
-				Wrappers: &wrappers,
+				Name:         "sp-2",
+				ID:           "2",
+				Address:      "10.0.1.12:8890",
+				Voter:        true,
+				Leader:       true,
+				Version:      "1.4.0",
+				ConfigDigest: "new",
+				State:        "leader",
+				Applied:      new(uint64(100)),
+				Self:         true,
+				DiskUsed:     &disk,
+				Wrappers:     &wrappers,
 			},
 			{
-				Member: api.Member{
-					Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0",
-					GossipState: "alive",
-				},
+				Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0",
+				GossipState:   "alive",
 				State:         "unreachable",
 				GossipAddress: "10.0.1.99:8890",
 			},
@@ -186,8 +180,8 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 	}
 	var out syncBuffer
 	c := &cli{
-		processEnv: processEnv{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
-		color:      "never",
+		out: &out, now: apitest.New().Now, getenv: func(string) string { return "" },
+		color: "never",
 	}
 	c.showCluster(&cluster)
 	for line := range strings.Lines(out.String()) {
@@ -200,8 +194,8 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 func TestClusterStatusSaysHealthyBesideFailedChecks(t *testing.T) {
 	var out syncBuffer
 	c := &cli{
-		processEnv: processEnv{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
-		color:      "never",
+		out: &out, now: apitest.New().Now, getenv: func(string) string { return "" },
+		color: "never",
 	}
 	cluster := api.Cluster{Healthy: true, FailedChecks: []api.Check{{Check: "notify"}}}
 

@@ -16,7 +16,7 @@ import (
 
 func TestClusterWait(t *testing.T) {
 	member := func(name string) api.ClusterMember {
-		return api.ClusterMember{Member: api.Member{Name: name, Voter: true}, Wrappers: new(0)}
+		return api.ClusterMember{Name: name, Voter: true, Wrappers: new(0)}
 	}
 	status := func(members ...api.ClusterMember) *api.Cluster {
 		hasObstacle := slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.UnhealthyReason() != "" })

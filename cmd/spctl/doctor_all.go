@@ -16,7 +16,7 @@ import (
 // diagnoseAllMachines runs the checks of spctl doctor on all machines, one API page at a time, and prints the combined
 // result.
 func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error {
-	all := api.Diagnosis{Health: api.Health{Healthy: true, Checks: []api.Check{}}}
+	all := api.Diagnosis{Healthy: true, Checks: []api.Check{}}
 	for {
 		resp, err := cl.DiagnoseFleet(ctx, all.Next)
 		if err != nil {

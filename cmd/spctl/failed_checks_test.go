@@ -26,8 +26,8 @@ func TestStatusShowsEachFailedCheckOnce(t *testing.T) {
 }
 
 func TestClusterStatusShowsFailedCheckBesideOtherWarningOfNode(t *testing.T) {
-	member := api.ClusterMember{Problem: "is slow"}
-	member.Name = "n2"
+	member := api.ClusterMember{Problem: "is slow",
+		Name: "n2"}
 
 	warnings := clusterWarnings(&api.Cluster{
 		Members: []api.ClusterMember{member},

@@ -124,7 +124,7 @@ func TestStartFollowSucceeds(t *testing.T) {
 func TestFollowEndsLastLineOnTerminal(t *testing.T) {
 	for _, tty := range []bool{true, false} {
 		var out syncBuffer
-		f := newRunFollower(&cli{processEnv: processEnv{out: &out, stdoutTTY: tty}}, nil, "r", nil)
+		f := newRunFollower(&cli{out: &out, stdoutTTY: tty}, nil, "r", nil)
 		f.showStates = true
 		w := f.newWriter("only", 4, true)
 		for _, chunk := range []string{"one\ntw", "o"} {
@@ -458,9 +458,7 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n.FinishTarget(run.Num, 0, model.OK, 0)
 	var both syncBuffer
 	c := &cli{
-		processEnv: processEnv{
-			out: &both, errOut: &both, now: n.Now, dial: dialTestServer, getenv: func(string) string { return "" },
-		},
+		out: &both, errOut: &both, now: n.Now, dial: dialTestServer, getenv: func(string) string { return "" },
 		addr:  serve(t, n),
 		color: "never",
 	}
@@ -495,7 +493,7 @@ func TestAwaitRetryIgnoresOutdatedRun(t *testing.T) {
 		}
 	}))
 	defer node.Close()
-	c := &cli{addr: node.URL, processEnv: processEnv{now: time.Now, getenv: func(string) string { return "" }}}
+	c := &cli{addr: node.URL, now: time.Now, getenv: func(string) string { return "" }}
 	cl, err := c.apiClient()
 	if err != nil {
 		t.Fatal(err)

@@ -36,9 +36,7 @@ func newNotifyingNode() *apitest.Node {
 	both := []string{"chat", "ops"}
 	n.SetAlerts([]model.JobAlert{
 		{
-			Alert: model.Alert{
-				Kind: model.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
-			},
+			Kind: model.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
 			Job:   "backup_databases",
 			Group: "db",
 		},

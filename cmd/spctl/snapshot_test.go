@@ -181,7 +181,7 @@ func testRestoreShowsProgress(t *testing.T) {
 	ctx, cancel := context.WithCancel(await.Context(t))
 	defer cancel()
 	var printed string
-	c := &cli{addr: addr, processEnv: processEnv{dial: dialTestServer, getenv: func(string) string { return "" }}}
+	c := &cli{addr: addr, dial: dialTestServer, getenv: func(string) string { return "" }}
 	c.errOut = writerFunc(func(line []byte) { printed = string(line); cancel() })
 
 	err := c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {

@@ -637,7 +637,7 @@ func TestAddressFallsBackToPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	c := &cli{processEnv: processEnv{socketPath: path, getenv: func(string) string { return "" }}}
+	c := &cli{socketPath: path, getenv: func(string) string { return "" }}
 	for mode, want := range map[os.FileMode]string{0o666: "unix://" + path, 0: "http://127.0.0.1:8888"} {
 		if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
@@ -672,8 +672,8 @@ func TestColor(t *testing.T) {
 	}
 	for _, test := range tests {
 		c := &cli{
-			processEnv: processEnv{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }},
-			color:      test.flag,
+			stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] },
+			color: test.flag,
 		}
 		if got := c.colorize(term.Red, "x") != "x"; got != test.want {
 			t.Errorf("%+v: colorized = %v, want the opposite", test, got)

@@ -120,8 +120,8 @@ func fillValue(v reflect.Value, nextText func() string, depth int) {
 		fillValue(v.Index(0), nextText, depth-1)
 		fillValue(v.Index(1), nextText, depth-1)
 	case kind == reflect.Struct:
-		for i := range v.NumField() {
-			fillValue(v.Field(i), nextText, depth)
+		for _, field := range v.Fields() {
+			fillValue(field, nextText, depth)
 		}
 	}
 }
@@ -129,10 +129,9 @@ func fillValue(v reflect.Value, nextText func() string, depth int) {
 // printFilledTable prints a table whose texts are numbered with textFormat. A width of 0 means a pipe.
 func printFilledTable(t *testing.T, builder, textFormat string, width int) string {
 	var out, errs strings.Builder
-	c := &cli{format: formatTable, color: "never", processEnv: processEnv{
+	c := &cli{format: formatTable, color: "never",
 		out: &out, errOut: &errs, stdoutTTY: width > 0, termWidth: width,
-		now: apitest.New().Now, dial: dialTestServer, getenv: func(string) string { return "" },
-	}}
+		now: apitest.New().Now, dial: dialTestServer, getenv: func(string) string { return "" }}
 	printer := reflect.ValueOf(tablePrinters(t, c)[builder])
 	if !printer.IsValid() {
 		t.Fatalf("add %s to tablePrinters", builder)
@@ -217,7 +216,7 @@ func TestTableDropsColumnBeforeItWrapsCell(t *testing.T) {
 		28: "JOB   SCHEDULE\ndump  every 10 min on\n      working day\n" + notice,
 	} {
 		var out strings.Builder
-		c := &cli{processEnv: processEnv{out: &out, termWidth: width}, color: "never"}
+		c := &cli{out: &out, termWidth: width, color: "never"}
 		jobs := &term.Table{Header: []string{"JOB", "GROUP", "SCHEDULE"}, OptionalColumns: []string{"GROUP"}}
 		jobs.AddRow("dump", "db", "every 10 min on working day")
 

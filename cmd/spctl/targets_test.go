@@ -112,14 +112,14 @@ func (fakeSalt) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, e
 		}
 	}
 	if after == "" {
-		return api.Diagnosis{Health: api.Health{Checks: []api.Check{
+		return api.Diagnosis{Checks: []api.Check{
 			missing("web-1"), missing("web-2"),
 			{Level: api.LevelWarn, Check: "master", Text: "salt02: salt master can't be reached"},
 			unreachable("db07", 6007),
-		}}, Machines: 500, Total: 1000, Next: "web-2"}, nil
+		}, Machines: 500, Total: 1000, Next: "web-2"}, nil
 	}
 	return api.Diagnosis{
-		Health:   api.Health{Checks: []api.Check{missing("web-3"), missing("web-4"), unreachable("web-9", 6002)}},
+		Checks:   []api.Check{missing("web-3"), missing("web-4"), unreachable("web-9", 6002)},
 		Machines: 500,
 		Total:    1000,
 	}, nil

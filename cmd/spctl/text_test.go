@@ -13,9 +13,7 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 	for width, want := range map[int]string{0: long + "  ok", 50: long + "\n        ok"} {
 		var out syncBuffer
 		c := &cli{
-			processEnv: processEnv{
-				out: &out, stdoutTTY: width > 0, termWidth: width, getenv: func(string) string { return "" },
-			},
+			out: &out, stdoutTTY: width > 0, termWidth: width, getenv: func(string) string { return "" },
 			color: "never",
 		}
 		jobs := &term.Table{Header: []string{"JOB", "STATE"}}
@@ -38,7 +36,7 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 		30: "ID     HOST\nnginx  web-1\n    the disk is full, so\n    nothing was written\nmotd   web-2\n",
 	} {
 		var out syncBuffer
-		c := &cli{processEnv: processEnv{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
+		c := &cli{out: &out, stdoutTTY: width > 0, termWidth: width, color: "never"}
 		states := &term.Table{Header: []string{"ID", "HOST", "CAUSE"}, EndsWithRemarks: true}
 		states.AddRow("nginx", "web-1", cause)
 		states.AddRow("motd", "web-2", "")
@@ -51,7 +49,7 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 
 func TestHealthAdviceIsNotCutOffOnTerminal(t *testing.T) {
 	var out syncBuffer
-	c := &cli{processEnv: processEnv{out: &out, stdoutTTY: true, termWidth: 80}, color: "never"}
+	c := &cli{out: &out, stdoutTTY: true, termWidth: 80, color: "never"}
 	checks := make([]api.Check, 20)
 	checks[0] = api.Check{Level: api.LevelFail, Text: strings.Repeat("long ", 40), Hint: "advice"}
 

@@ -36,7 +36,7 @@ func TestScriptKeepsItsLinesOnTerminal(t *testing.T) {
 
 func TestRepeatedAdviceIsShownOnceOnTerminal(t *testing.T) {
 	var out strings.Builder
-	c := &cli{processEnv: processEnv{out: &out, stdoutTTY: true}, color: "never"}
+	c := &cli{out: &out, stdoutTTY: true, color: "never"}
 
 	c.printWarnings("n1 is down; see: spctl doctor", "n2 is down; see: spctl doctor")
 

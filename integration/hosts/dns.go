@@ -89,9 +89,7 @@ func (n *NameServer) buildReply(query []byte) []byte {
 	}
 	addrs, known := n.records[strings.ToLower(question.Name.String())]
 	msg := dnsmessage.Message{
-		Header: dnsmessage.Header{
-			ID: header.ID, Response: true, RecursionDesired: header.RecursionDesired, RecursionAvailable: true,
-		},
+		ID: header.ID, Response: true, RecursionDesired: header.RecursionDesired, RecursionAvailable: true,
 		Questions: []dnsmessage.Question{question},
 	}
 	if !known {

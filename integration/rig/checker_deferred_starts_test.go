@@ -30,7 +30,7 @@ func evidenceWithDeferredStarts() Evidence {
 func addSuccess(e *Evidence, run string, job *Job, second float64) {
 	key := TargetKey{run, "m1"}
 	line := logLine{Job: job.Name, instance: run, machine: "m1", unixNano: atSecond(second).UnixNano()}
-	e.Targets[run] = []Target{{Machine: "m1", State: "ok", Code: intPtr(0)}}
+	e.Targets[run] = []Target{{Machine: "m1", State: "ok", Code: new(0)}}
 	e.executions[key] = []Execution{{Start: line, end: &line}}
 	e.output[key] = ExpectedOutput(run, "m1", job.OutputBytes)
 }

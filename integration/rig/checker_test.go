@@ -16,7 +16,8 @@ func atSecond(n float64) *time.Time {
 	return &t
 }
 
-func intPtr(n int) *int { return &n }
+//go:fix inline
+func intPtr(n int) *int { return new(n) }
 
 // validEvidence returns evidence without violations. Job a is due at second 10 (a successful run), 20 (skipped for
 // overlap) and 30 (a failed run). Job b has a manual run that was killed, and a run that lost a wrapper.
@@ -38,15 +39,15 @@ func validEvidence() Evidence {
 			{ID: "b_2", Job: "b", State: "failed", Claimed: atSecond(14)},
 		},
 		Targets: map[string][]Target{
-			"a_10": {{Machine: "m1", State: "ok", Code: intPtr(0), Launch: "L1"}},
-			"a_30": {{Machine: "m1", State: "failed", Code: intPtr(3), Launch: "L2"}},
+			"a_10": {{Machine: "m1", State: "ok", Code: new(0), Launch: "L1"}},
+			"a_30": {{Machine: "m1", State: "failed", Code: new(3), Launch: "L2"}},
 			"b_1": {
-				{Machine: "m1", State: "killed", Code: intPtr(143), Launch: "L3"},
-				{Machine: "m2", State: "killed", Code: intPtr(143), Launch: "L3"},
+				{Machine: "m1", State: "killed", Code: new(143), Launch: "L3"},
+				{Machine: "m2", State: "killed", Code: new(143), Launch: "L3"},
 			},
 			"b_2": {
-				{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Launch: "L4"},
-				{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4"},
+				{Machine: "m1", State: "lost", Code: new(253), Presumed: true, Launch: "L4"},
+				{Machine: "m2", State: "ok", Code: new(0), Launch: "L4"},
 			},
 		},
 		skips: map[string][]skipSeries{
@@ -143,7 +144,7 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a wrong byte of a lost command", "G3", func(e *Evidence) { e.output[TargetKey{"b_2", "m1"}][0] ^= 1 }},
 		{"ok without an end", "G4", func(e *Evidence) { e.executions[key][0].end = nil }},
 		{"ok though it failed", "G4", func(e *Evidence) { e.executions[key][0].end.code = 1 }},
-		{"another code", "G4", func(e *Evidence) { e.Targets["a_30"][0].Code = intPtr(4) }},
+		{"another code", "G4", func(e *Evidence) { e.Targets["a_30"][0].Code = new(4) }},
 		{"not started, and was", "G4", func(e *Evidence) { e.Targets["a_10"][0].State = "not-started" }},
 		{"maintenance, and was started", "G4", func(e *Evidence) { e.Targets["a_10"][0].State = "maintenance" }},
 		{"not started for no reason", "start",

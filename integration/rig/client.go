@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"time"
@@ -117,9 +118,7 @@ func (n *Node) request(ctx context.Context, method, path string, body any, heade
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, header)
 	switch {
 	case isRaw:
 		req.Header.Set("Content-Type", "application/octet-stream")

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -165,9 +166,7 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 	}
 	for i := range e.runs {
 		e.Targets[e.runs[i].ID] = targets[i]
-		for key, output := range outputs[i] {
-			e.output[key] = output
-		}
+		maps.Copy(e.output, outputs[i])
 	}
 	return nil
 }

@@ -26,10 +26,10 @@ func evidenceWithRestore() Evidence {
 		},
 	}}
 	e.history.windows = append(e.history.windows, e.history.epochs[0].window)
-	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4", LeftOut: 2, Back: true}
+	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: new(0), Launch: "L4", LeftOut: 2, Back: true}
 	e.output[TargetKey{"b_2", "m2"}] = e.output[TargetKey{"b_2", "m2"}][2:]
 	e.Targets["b_2"][0] = Target{
-		Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Text: restoredText, Launch: "L4",
+		Machine: "m1", State: "lost", Code: new(253), Presumed: true, Text: restoredText, Launch: "L4",
 	}
 	e.KilledWrappers = nil
 	e.executions[TargetKey{"b_2", "m1"}][0].end = &logLine{Job: "b", unixNano: atSecond(18).UnixNano()}

@@ -14,7 +14,7 @@ func TestRigImportsNoProductCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	selfCount := 0
-	for _, pkg := range strings.Fields(string(out)) {
+	for pkg := range strings.FieldsSeq(string(out)) {
 		if strings.Contains(pkg, "/saltpeter/internal/test/") {
 			continue // this package is test code too
 		}

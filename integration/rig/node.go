@@ -105,7 +105,7 @@ func (n *Node) Pid() int {
 	if err != nil {
 		return 0
 	}
-	for _, field := range strings.Fields(string(children)) {
+	for field := range strings.FieldsSeq(string(children)) {
 		if pid, err := strconv.Atoi(field); err == nil {
 			return pid
 		}

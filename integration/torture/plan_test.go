@@ -51,8 +51,8 @@ func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
 func TestViolationAttributionAndReport(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(1_700_000_000+int64(s), 0) }
 	results := []*faultResult{
-		{fault: fault{kind: faultKill, onLeader: true}, node: "n1", injected: true, from: at(10), to: at(12)},
-		{fault: fault{kind: faultDiskFull}, node: "n2", injected: true, from: at(20), to: at(25)},
+		{kind: faultKill, onLeader: true, node: "n1", injected: true, from: at(10), to: at(12)},
+		{kind: faultDiskFull, node: "n2", injected: true, from: at(20), to: at(25)},
 	}
 	for _, c := range []struct {
 		v    rig.Violation

@@ -162,9 +162,9 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		},
 	}
 	finishedEvent := func(seq uint64, job, state string) sinks.Record {
-		return sinks.Record{Event: model.Event{Seq: seq, Type: model.EventRunFinished, Job: job, State: state}}
+		return sinks.Record{Seq: seq, Type: model.EventRunFinished, Job: job, State: state}
 	}
-	late := sinks.Record{Event: model.Event{Seq: 9, Type: model.EventJobSucceeded, Job: "b"}}
+	late := sinks.Record{Seq: 9, Type: model.EventJobSucceeded, Job: "b"}
 	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
 			t.Errorf("Wants(%+v) = true, want false", r.Event)
@@ -228,7 +228,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		"<html>ok</html>":                        "",
 	} {
 		response = text
-		finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
+		finished := sinks.Record{Seq: 1, Type: model.EventRunFinished, Job: "backup"}
 		if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
@@ -240,7 +240,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		}
 	}
 	response = "OK (not found)"
-	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
+	finished := sinks.Record{Seq: 1, Type: model.EventRunFinished, Job: "backup"}
 	if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func TestHeartbeatsStopRetryingRemovedURL(t *testing.T) {
 		Failing: model.StallReasons{},
 		Address: func(string) string { return address },
 	}
-	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
+	finished := sinks.Record{Seq: 1, Type: model.EventRunFinished, Job: "backup"}
 	if err := h.Deliver(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}

@@ -14,11 +14,10 @@ import (
 
 // droppedStartEvent returns an event about a skipped start of the job that alertEvent uses.
 func droppedStartEvent(seq uint64) sinks.Record {
-	return sinks.Record{Encoded: fmt.Append(nil, seq), Event: model.Event{
+	return sinks.Record{Encoded: fmt.Append(nil, seq),
 		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventStartDropped, Job: "back up", Group: "db",
 		Run: fmt.Sprint("backup_", seq), State: model.StartSkipped, Actor: "alice", Text: "the job\nis paused",
-		SinceMillis: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"},
-	}}
+		SinceMillis: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"}}
 }
 
 func TestDroppedStartLinksToItsJob(t *testing.T) {

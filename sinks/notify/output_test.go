@@ -66,10 +66,9 @@ func (r *fakeRun) Gaps(model.TargetRef) ([]model.OutputGap, error) { return r.ga
 
 // outputEvent returns the output event of a run of the job that alertEvent uses.
 func outputEvent(seq uint64, machines int) sinks.Record {
-	return sinks.Record{Encoded: fmt.Append(nil, seq), Event: model.Event{
+	return sinks.Record{Encoded: fmt.Append(nil, seq),
 		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventOutput, Job: "back up", Group: "db",
-		Run: fmt.Sprint("backup_", seq), Ref: model.TargetRef{Run: 6}, OKCount: machines, Channels: []string{"ops"},
-	}}
+		Run: fmt.Sprint("backup_", seq), Ref: model.TargetRef{Run: 6}, OKCount: machines, Channels: []string{"ops"}}
 }
 
 func lateOutputEvent(seq uint64, target uint32) sinks.Record {

@@ -67,7 +67,7 @@ type stateResult struct {
 // changing anything.
 func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResult, isNotable bool) {
 	module, function, idAndName := splitStateKey(key, mask)
-	result = stateResult{SummaryLine: SummaryLine{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
+	result = stateResult{Function: function, ID: idAndName[0], runNumber: s.RunNumber}
 
 	// If the ID itself contains the separator, the key is ambiguous. Use the ID from the result instead.
 	id, _ := s.ID.(string)

@@ -131,7 +131,7 @@ func measureIndexMiB() float64 {
 	idx := newFrameIndex()
 	payload := make([]byte, 100)
 	for i := range 1_000_000 {
-		r := record{key: Key{Run: uint64(i)}, Frame: Frame{Seq: 1, Kind: Data, Data: payload}, size: 120}
+		r := record{key: Key{Run: uint64(i)}, Seq: 1, Kind: Data, Data: payload, size: 120}
 		idx.addRecord(&r, uint32(i/100_000), int64(i%100_000)*120)
 	}
 	mib := float64(heapBytes()-before) / (1 << 20)

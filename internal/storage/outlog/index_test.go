@@ -20,7 +20,7 @@ func TestIndexMatchesMap(t *testing.T) {
 			k := Key{rapid.Uint64Range(0, 12).Draw(t, "run"), rapid.Uint32Range(0, 12).Draw(t, "target")}
 			switch rapid.IntRange(0, 9).Draw(t, "op") {
 			default:
-				idx.addRecord(&record{key: k, Frame: Frame{Seq: m[k] + 1, Kind: Data, Data: []byte("x")}, size: 10},
+				idx.addRecord(&record{key: k, Seq: m[k] + 1, Kind: Data, Data: []byte("x"), size: 10},
 					uint32(i), 8)
 				m[k]++
 			case 0, 1, 2:

@@ -94,8 +94,8 @@ func (m model) assertMatches(t fataler, s *Store) {
 	if u.Live != liveBytes || u.Keys != len(m) {
 		t.Fatalf("usage %+v, want live %d keys %d", u, liveBytes, len(m))
 	}
-	for run := uint64(0); run < 6; run++ {
-		for target := uint32(0); target < 4; target++ {
+	for run := range uint64(6) {
+		for target := range uint32(4) {
 			k := Key{run, target}
 			if _, ok := m[k]; ok {
 				continue

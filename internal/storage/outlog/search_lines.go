@@ -119,7 +119,7 @@ func (sr *searcher) addPartialLine(k Key) *partialLine {
 	if cap(text) > lineOverlap {
 		text = nil
 	}
-	*line = partialLine{MatchedLine: MatchedLine{Key: k, Segment: sr.seg, Text: text}}
+	*line = partialLine{Key: k, Segment: sr.seg, Text: text}
 	return line
 }
 

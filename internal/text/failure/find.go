@@ -172,12 +172,12 @@ func classifyLastLines(output, machine string, usual UsualLines) (lines []output
 	rawLines := strings.Split(output, "\n")
 	hasCause := false
 	rated := 0
-	for i := len(rawLines) - 1; i >= 0; i-- {
+	for i, rawLine := range slices.Backward(rawLines) {
 		isFarUp := rated >= maxLookBack && !hasCause
-		if isFarUp && !containsAny(strings.ToLower(rawLines[i]), errorStems) {
+		if isFarUp && !containsAny(strings.ToLower(rawLine), errorStems) {
 			continue
 		}
-		text := visibleText(rawLines[i])
+		text := visibleText(rawLine)
 		if text == "" || usual.has(text, machine) {
 			continue
 		}

@@ -151,7 +151,7 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	if len(lines) == 0 {
 		return p
 	}
-	return &secretMaskingProcess{Process: p, secretMasker: secretMasker{matcher: newPatternMatcher(lines)}}
+	return &secretMaskingProcess{Process: p, matcher: newPatternMatcher(lines)}
 }
 
 // Read implements Process.

@@ -154,7 +154,7 @@ func (r *stateRun) applyOnce(ctx context.Context) (stateRunResult, error) {
 	// recognize a secret that the summary has shortened or reformatted.
 	stdout, stdoutWriter := io.Pipe()
 	stderrErrors := new(saltstate.StderrErrorExtractor) // keeps the error messages that are written to it
-	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: r.secrets}, out: stderrErrors}
+	maskedStderr := &secretMaskingWriter{matcher: r.secrets, out: stderrErrors}
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = maskedStderr
 	if err := saltCall.Start(); err != nil {

@@ -18,7 +18,7 @@ func TestFrequentDifferenceGetsOneNote(t *testing.T) {
 
 func TestLeftOutEntryNamesItsMinions(t *testing.T) {
 	var responses []string
-	for _, minion := range strings.Fields("a b c d e f g") {
+	for minion := range strings.FieldsSeq("a b c d e f g") {
 		responses = append(responses, `"`+minion+`": {"j": {"function": "a.b", "name": "j", "enabled": true}}`)
 	}
 	_, notes := convertPillar(t, "{"+strings.Join(responses, ", ")+"}")
