@@ -82,11 +82,11 @@ func (r *runController) matchMachines(
 func (r *runController) allHaveStandbyWrapper(
 	settings *model.Settings, job *model.Job, matched []model.ResolvedMachine,
 ) bool {
-	prestarter, wrapperPath := r.leader.standbyLauncherFor(settings, job)
+	launcher, wrapperPath := r.leader.standbyLauncherFor(settings, job)
 	if wrapperPath == "" { // the job can't use standby wrappers
 		return false
 	}
-	if selectsByGrainsOrPillar := prestarter.NeedsMatchConfirmation(job); selectsByGrainsOrPillar {
+	if selectsByGrainsOrPillar := launcher.NeedsMatchConfirmation(job); selectsByGrainsOrPillar {
 		return false // each machine must confirm the match itself
 	}
 	lacksStandby := func(m model.ResolvedMachine) bool {

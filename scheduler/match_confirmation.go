@@ -75,13 +75,13 @@ func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets str
 // confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers may connect, for at most
 // standbyConnectTime. The calls overlap, so that a silent machine delays no other.
 func (p *targetPrefetcher) confirmAsStandbysConnect(
-	ctx context.Context, prestarter StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
+	ctx context.Context, launcher StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for range standbyConnectTime/questionInterval + 1 {
-		hasRecentStart := p.recordRecentStarts(job, prestarter.StandbyKey(job), matched)
-		wg.Go(func() { p.confirmMatchOnMinions(ctx, prestarter, job, matched) })
+		hasRecentStart := p.recordRecentStarts(job, launcher.StandbyKey(job), matched)
+		wg.Go(func() { p.confirmMatchOnMinions(ctx, launcher, job, matched) })
 		if !hasRecentStart || !sleep.For(ctx, questionInterval) {
 			return
 		}
@@ -109,7 +109,7 @@ func (p *targetPrefetcher) recordRecentStarts(
 // confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer. Every
 // grainsConfirmationInterval, it asks all machines that have a standby wrapper.
 func (p *targetPrefetcher) confirmMatchOnMinions(
-	ctx context.Context, prestarter StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
+	ctx context.Context, launcher StandbyLauncher, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	machines := namesOfMatched(matched)
 	p.mu.Lock()
@@ -119,7 +119,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
 	}
 	p.mu.Unlock() // Waiters calls recordNewStandby
-	wrapperPath := prestarter.StandbyKey(job)
+	wrapperPath := launcher.StandbyKey(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
 		return !p.leader.options.Standbys.HasStandby(machine, wrapperPath)
 	})
@@ -139,7 +139,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		return
 	}
 
-	entry.confirmFailed = p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil
+	entry.confirmFailed = p.askMachinesLocked(ctx, launcher, entry, job, machines) != nil
 	if entry.confirmFailed {
 		p.leader.newStandbys.add(machines) // their pending launches may now use older evidence
 	} else if asksAll {
@@ -154,7 +154,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 // askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. Those that
 // don't confirm lose their older confirmations, unless the call fails. It releases p.mu meanwhile.
 func (p *targetPrefetcher) askMachinesLocked(
-	ctx context.Context, prestarter StandbyLauncher, entry *targetMatchCacheEntry, job *model.Job, machines []string,
+	ctx context.Context, launcher StandbyLauncher, entry *targetMatchCacheEntry, job *model.Job, machines []string,
 ) error {
 	question := matchQuestion{p.connections, time.Now(), p.expandedTargets(job)}
 	for _, machine := range machines {
@@ -175,7 +175,7 @@ func (p *targetPrefetcher) askMachinesLocked(
 
 	p.mu.Unlock()
 	askCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-	err := prestarter.ConfirmMatch(askCtx, job, machines, onConfirmed)
+	err := launcher.ConfirmMatch(askCtx, job, machines, onConfirmed)
 	cancel()
 	p.mu.Lock()
 	if err != nil {
@@ -195,8 +195,8 @@ func (p *targetPrefetcher) askMachinesLocked(
 // new leader. For a small launch of this leader, Salt is as quick. part may be nil.
 func (p *launchPublisher) requestConfirmations(part *model.Launch) {
 	leader := p.controller.leader
-	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-	if part == nil || prestarter == nil || !prestarter.NeedsMatchConfirmation(p.job) ||
+	launcher, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+	if part == nil || launcher == nil || !launcher.NeedsMatchConfirmation(p.job) ||
 		!(p.isTakenOver || p.takesTurns()) {
 		return
 	}
@@ -230,14 +230,14 @@ func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 	p.unconfirmed.consume(ctx, func(jobs []*model.Job) {
 		for _, job := range jobs {
 			wg.Go(func() {
-				prestarter, _ := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
+				launcher, _ := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				entry := p.entryLocked(targetExpressionCacheKey(job))
 				machines := slices.Compact(slices.Sorted(slices.Values(entry.toAsk)))
 				entry.toAsk = nil
-				if prestarter != nil && len(machines) > 0 {
-					_ = p.askMachinesLocked(ctx, prestarter, entry, job, machines) // the publish reports an error
+				if launcher != nil && len(machines) > 0 {
+					_ = p.askMachinesLocked(ctx, launcher, entry, job, machines) // the publish reports an error
 				}
 			})
 		}

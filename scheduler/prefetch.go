@@ -196,21 +196,21 @@ func (p *targetPrefetcher) runTask(
 	}
 
 	for wrapperPath, job := range task.jobs {
-		prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
-		if prestarter == nil || currentPath != wrapperPath {
+		launcher, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
+		if launcher == nil || currentPath != wrapperPath {
 			continue // the job can't use standby wrappers, or no longer
 		}
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
 		if startsStandbys && !picksFewOfMany {
 			machines := p.selectStandbyStarts(ctx, wrapperPath, matched)
-			wg.Go(func() { p.startStandbys(ctx, prestarter, job, machines, connectSpread(machines)) })
+			wg.Go(func() { p.startStandbys(ctx, launcher, job, machines, connectSpread(machines)) })
 		}
 		switch {
-		case !prestarter.NeedsMatchConfirmation(job):
+		case !launcher.NeedsMatchConfirmation(job):
 		case startsStandbys:
-			wg.Go(func() { p.confirmAsStandbysConnect(ctx, prestarter, job, matched) })
+			wg.Go(func() { p.confirmAsStandbysConnect(ctx, launcher, job, matched) })
 		default:
-			p.confirmMatchOnMinions(ctx, prestarter, job, matched)
+			p.confirmMatchOnMinions(ctx, launcher, job, matched)
 		}
 	}
 }

@@ -85,8 +85,8 @@ func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 // includes those that are still reconnecting.
 func (p *launchPublisher) awaitConnectedMachines(ctx context.Context) {
 	leader := p.controller.leader
-	prestarter, _ := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-	mayReconnect := func() bool { return prestarter != nil && leader.clock.now() < standbyReportTime }
+	launcher, _ := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+	mayReconnect := func() bool { return launcher != nil && leader.clock.now() < standbyReportTime }
 	for (p.standbyTickets.Load() > 0 || mayReconnect()) && p.hasTimeToWait() {
 		waited := leader.clock.now() - p.batch.startedAt
 		if waited >= maxSaltDelay || !sleep.For(ctx, clamp(waited/8, time.Millisecond, fallbackInterval)) {
@@ -128,8 +128,8 @@ func (p *launchPublisher) useSaltTurn(ctx context.Context, part *model.Launch) {
 	leader := p.controller.leader
 	places := len(part.Targets)
 	var started []string
-	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-	if part = p.keepDueForSalt(part); part != nil && prestarter != nil && p.hasTimeToWait() {
+	launcher, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+	if part = p.keepDueForSalt(part); part != nil && launcher != nil && p.hasTimeToWait() {
 		started = slices.DeleteFunc(leader.silence.machinesWithSeveralLaunches(part), func(machine string) bool {
 			return !leader.prefetcher.allowStandbyStartAttempt(machine, wrapperPath)
 		})
@@ -138,7 +138,7 @@ func (p *launchPublisher) useSaltTurn(ctx context.Context, part *model.Launch) {
 	part = p.releaseToSalt(part)
 
 	onPublished := leader.saltQueue.beginPublish(places, len(started)+len(part.Targets))
-	leader.prefetcher.startStandbys(ctx, prestarter, p.job, started, 0)
+	leader.prefetcher.startStandbys(ctx, launcher, p.job, started, 0)
 	p.publishWithRetry(ctx, part, onPublished)
 }
 

@@ -77,9 +77,9 @@ func (p *launchPublisher) splitByStandby(
 ) (withStandby, rest *model.Launch) {
 	leader := p.controller.leader
 	view := leader.state.View()
-	prestarter, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
+	launcher, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
 	run, ok := view.Run(p.launch.Run)
-	if launch == nil || prestarter == nil || !ok {
+	if launch == nil || launcher == nil || !ok {
 		return nil, launch
 	}
 	lacksStandby := func(machine string) bool { return !leader.options.Standbys.HasStandby(machine, wrapperPath) }
@@ -88,7 +88,7 @@ func (p *launchPublisher) splitByStandby(
 	}
 
 	// If the job selects machines by Salt grains or pillar, only machines that have confirmed the match are eligible.
-	needsConfirmation := prestarter.NeedsMatchConfirmation(p.job)
+	needsConfirmation := launcher.NeedsMatchConfirmation(p.job)
 	var confirmed map[string]bool
 	if needsConfirmation {
 		confirmed = p.findConfirmedMachines(view, run, launch)

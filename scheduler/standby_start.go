@@ -73,14 +73,14 @@ func connectSpread(machines []string) time.Duration {
 
 // startStandbys starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
 func (p *targetPrefetcher) startStandbys(
-	ctx context.Context, prestarter StandbyLauncher, job *model.Job, machines []string, spread time.Duration,
+	ctx context.Context, launcher StandbyLauncher, job *model.Job, machines []string, spread time.Duration,
 ) {
 	if len(machines) == 0 {
 		return
 	}
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	err := prestarter.StartStandby(callCtx, job, machines, spread)
+	err := launcher.StartStandby(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
@@ -88,7 +88,7 @@ func (p *targetPrefetcher) startStandbys(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, machine := range machines {
-		if b := p.backoffs[standbyWrapperKey{machine, prestarter.StandbyKey(job)}]; b != nil {
+		if b := p.backoffs[standbyWrapperKey{machine, launcher.StandbyKey(job)}]; b != nil {
 			b.isPublished, b.hasFailed = err == nil, err != nil && ctx.Err() == nil
 		}
 	}

@@ -905,7 +905,7 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 }
 
 // A machine that comes back must soon have a waiting wrapper again, but attempts mustn't come with every tick.
-func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
+func TestStandbyBackoffWhenNoWrapperConnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newStandbyHarness(t, map[string]bool{"a": true})
 		defer h.depose()
