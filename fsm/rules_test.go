@@ -60,7 +60,6 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 		seen[typ] = true
 		inArray := false
 		for field := range typ.Fields() {
-			field := field
 			inArray = inArray || strings.Contains(field.Tag.Get("cbor"), "toarray")
 			line := fmt.Sprintf("%s.%s", typ, field.Name)
 			code, name := since.ParseTag(field)

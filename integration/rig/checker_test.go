@@ -16,9 +16,6 @@ func atSecond(n float64) *time.Time {
 	return &t
 }
 
-//go:fix inline
-func intPtr(n int) *int { return new(n) }
-
 // validEvidence returns evidence without violations. Job a is due at second 10 (a successful run), 20 (skipped for
 // overlap) and 30 (a failed run). Job b has a manual run that was killed, and a run that lost a wrapper.
 func validEvidence() Evidence {
