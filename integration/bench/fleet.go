@@ -52,7 +52,7 @@ func (b *bench) startFleet(
 	return f, nil
 }
 
-// startFleetFor starts a fleet for the nodes of one cluster.
+// startFleetFor starts a fleet for the nodes of one cluster, and makes them accept its machines' key.
 func (b *bench) startFleetFor(ctx context.Context, nodes []*benchNode, machines, failurePercent int) (*fleet, error) {
 	spec := rig.FleetSpec{FailurePercent: failurePercent}
 	for _, n := range nodes {
@@ -63,7 +63,9 @@ func (b *bench) startFleetFor(ctx context.Context, nodes []*benchNode, machines,
 		spec.Addrs = append(spec.Addrs, info.Gateway)
 		spec.Cluster = info.Cluster
 		spec.Pin = info.Pin
-		spec.KeyFile = info.KeyFile
+	}
+	if err := nodes[0].Call("accept", machines, &spec.Seed); err != nil {
+		return nil, nodes[0].withLogTail(err)
 	}
 	return b.startFleet(ctx, spec, machines, nodes[0].launches)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"time"
@@ -119,7 +120,7 @@ func (b *bench) measureBareStandbys(ctx context.Context) ([]time.Duration, error
 	if err != nil {
 		return nil, err
 	}
-	spec := rig.FleetSpec{Addrs: []string{endpoint.Addr}, Pin: endpoint.Pin}
+	spec := rig.FleetSpec{Addrs: []string{endpoint.Addr}, Pin: endpoint.Pin, Seed: make([]byte, ed25519.SeedSize)}
 	fleet, err := b.startFleet(ctx, spec, standbyMachines, nil)
 	if err != nil {
 		return nil, err

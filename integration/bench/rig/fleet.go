@@ -26,7 +26,7 @@ import (
 type FleetSpec struct {
 	Addrs          []string // of the gateways
 	Pin, Cluster   string
-	KeyFile        string // the cluster key, from which the machines' keys are derived; empty if nobody checks them
+	Seed           []byte // the cluster key, from which the machines' keys are derived
 	Dir            string // for output that doesn't fit in memory
 	FailurePercent int    // share of the commands that print an error and fail
 }
@@ -88,12 +88,7 @@ func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.spec.KeyFile == "" {
-		f.keyring, err = keys.NewKeyring(keys.Generate())
-	} else {
-		f.keyring, err = keys.Load(f.spec.KeyFile)
-	}
-	if err != nil {
+	if f.keyring, err = keys.NewKeyring(keys.Key(f.spec.Seed)); err != nil {
 		return nil, err
 	}
 	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, StandbyKey: standbyInstallPath}

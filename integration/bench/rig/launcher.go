@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -176,6 +177,19 @@ func (n *nodeRole) commit(ctx context.Context, priority cluster.Priority, c fsm.
 			return nil, err
 		}
 	}
+}
+
+// machineSeed returns the FleetSpec.Seed with which the node accepts a fleet of any size.
+func (n *nodeRole) machineSeed(int) (any, error) {
+	text, err := os.ReadFile(n.keyFile)
+	if err != nil {
+		return nil, err
+	}
+	clusterKeys, err := keys.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	return clusterKeys[0][:], nil
 }
 
 // MachineName returns the name of the i-th simulated machine.

@@ -68,7 +68,6 @@ type NodeInfo struct {
 	API     string
 	Cluster string
 	Pin     string
-	KeyFile string
 	Socket  string // path of the API's unix socket
 }
 
@@ -177,7 +176,7 @@ func (n *nodeRole) info() (NodeInfo, error) {
 	if err != nil {
 		return NodeInfo{}, err
 	}
-	info := NodeInfo{Cluster: id, Pin: n.keyring.GatewayCAPin().String(), KeyFile: n.keyFile, Socket: n.socketPath()}
+	info := NodeInfo{Cluster: id, Pin: n.keyring.GatewayCAPin().String(), Socket: n.socketPath()}
 	if n.spec.SharedDir != "" {
 		info.Gateway = n.spec.Bind + ":8889"
 		info.API = n.spec.Bind + ":8888"
@@ -269,6 +268,7 @@ type NodeState struct {
 
 func (n *nodeRole) handlers() map[string]handler {
 	handlers := commonHandlers()
+	handlers["accept"] = withArg(n.machineSeed)
 	handlers["ready"] = func(json.RawMessage) (any, error) { return n.info() }
 	handlers["state"] = func(json.RawMessage) (any, error) {
 		store := n.store.Load()
