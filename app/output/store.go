@@ -94,8 +94,13 @@ func (s Store) findOutputGaps(ref model.TargetRef) ([]model.OutputGap, error) {
 	var dataBytes int64
 	var gapBytes uint64
 	key, _ := view.OutputKey(ref)
+	size, hasSize := outputLog.Stat(key)
 	const fromSeq = 0
 	err := outputLog.Frames(key, fromSeq, func(f outlog.Frame) bool {
+		if foundAll := hasSize && gapBytes == size.Skipped; foundAll {
+			dataBytes = int64(size.Stored)
+			return false
+		}
 		switch f.Kind {
 		case outlog.Data:
 			dataBytes += int64(len(f.Data))
