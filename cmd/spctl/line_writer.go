@@ -82,33 +82,34 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 		return w.out.Write(p)
 	}
 
-	// Write each complete line. Keep the remainder for later, unless it has grown too long.
-	rest := p
-	for {
-		line, after, hasNewline := bytes.Cut(rest, []byte("\n"))
+	// Write the complete lines at once. Keep the remainder for later, unless it has grown too long.
+	var lines []byte
+	for line := range bytes.Lines(p) {
+		line, hasNewline := bytes.CutSuffix(line, []byte("\n"))
 		w.partial = append(w.partial, line...)
-		if !hasNewline && len(w.partial) < maxPartialLine {
-			return len(p), nil
+		if hasNewline || len(w.partial) >= maxPartialLine {
+			lines = w.appendLine(lines)
 		}
-		if err := w.writeLine(); err != nil {
-			return 0, err
-		}
-		if !hasNewline { // that was the overlong remainder
-			return len(p), nil
-		}
-		rest = after
 	}
+	if len(lines) == 0 {
+		return len(p), nil
+	}
+	if _, err := w.out.Write(lines); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
-// writeLine writes w.partial as one line, and empties it. The caller must hold w.mu.
-func (w *lineWriter) writeLine() error {
-	text := string(w.partial)
+// appendLine appends w.partial to lines as one line, and empties it. The caller must hold w.mu.
+func (w *lineWriter) appendLine(lines []byte) []byte {
+	lines = append(lines, w.prefix...)
 	if w.sanitize {
-		text = term.SanitizeLine(text)
+		lines = append(lines, term.SanitizeLine(string(w.partial))...)
+	} else {
+		lines = append(lines, w.partial...)
 	}
-	_, err := fmt.Fprintf(w.out, "%s%s\n", w.prefix, text)
 	w.partial = w.partial[:0]
-	return err
+	return append(lines, '\n')
 }
 
 // flush writes the buffered incomplete line, if there is one.
@@ -118,5 +119,6 @@ func (w *lineWriter) flush() error {
 	if len(w.partial) == 0 {
 		return nil
 	}
-	return w.writeLine()
+	_, err := w.out.Write(w.appendLine(nil))
+	return err
 }
