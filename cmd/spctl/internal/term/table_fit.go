@@ -82,6 +82,9 @@ func (t *Table) wrappedWidths(limit, remarkLimit int) (widths []int) {
 func (t *Table) wrappedWidth(column, limit int) int {
 	width := Width(t.Header[column])
 	for _, row := range t.rows {
+		if len(row.cells[column].Text) <= width {
+			continue // no text is wider than it has bytes
+		}
 		for _, line := range t.wrapCell(row.cells, column, limit) {
 			width = max(width, Width(line))
 		}

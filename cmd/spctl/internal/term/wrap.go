@@ -39,7 +39,12 @@ func fillLines(words []string, indent string, width int) string {
 }
 
 // Width returns the number of columns that s takes on a terminal.
-func Width(s string) int { return text.StringWidth(plain.StripEscapes(s)) }
+func Width(s string) int {
+	if isPrintableASCII := !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }); isPrintableASCII {
+		return len(s)
+	}
+	return text.StringWidth(plain.StripEscapes(s))
+}
 
 // Messages arrive from the nodes as plain text, so the commands in them are found by the names of their programs.
 const (
