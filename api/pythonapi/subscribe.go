@@ -151,7 +151,7 @@ func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *mode
 		return 0, nil //nolint:nilerr // the output is on a node that is unreachable now
 	}
 	pos := s.positions[t.Ref.Target]
-	buf := make([]byte, maxChunkBytes)
+	buf := make([]byte, min(max(output.Size()-pos.bytes, 0), maxChunkBytes))
 	n, err := output.ReadAt(buf, pos.bytes)
 	if err != nil && err != io.EOF { //nolint:errorlint // io.ReaderAt returns io.EOF unwrapped
 		return 0, nil
