@@ -84,20 +84,30 @@ func (c *cli) classifyJobCompatibility(
 
 	// Assign each problem to its job, which may change the verdict.
 	otherProblems = []model.Diagnostic{}
-	for _, p := range slices.Concat(result.Diagnostics, result.RunnerNotes) {
-		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return isProblemUnder(p, j.Name) })
-		if i < 0 {
+	for n, p := range slices.Concat(result.Diagnostics, result.RunnerNotes) {
+		i, found := findJobOfPath(jobs, p.Path)
+		if !found {
 			otherProblems = append(otherProblems, p)
 			continue
 		}
 		jobs[i].Why = append(jobs[i].Why, p)
-		// Always marks a warning that applies to the Python Saltpeter too.
-		isDifference := (p.Level == config.LevelWarning && !p.AlsoInPython) || slices.Contains(result.RunnerNotes, p)
+		isRunnerNote := n >= len(result.Diagnostics)
+		isDifference := (p.Level == config.LevelWarning && !p.AlsoInPython) || isRunnerNote
 		if isDifference && jobs[i].Verdict == verdictAsBefore {
 			jobs[i].Verdict = verdictDifferent
 		}
 	}
 	return jobs, otherProblems
+}
+
+// findJobOfPath returns the index of the job that a key path such as "backup.env" lies in. jobs is sorted by name. A
+// name may contain dots, so the longest name that fits wins.
+func findJobOfPath(jobs []jobCompatibility, path string) (index int, found bool) {
+	compareName := func(j jobCompatibility, name string) int { return strings.Compare(j.Name, name) }
+	for hasMore := true; hasMore && !found; path, _, hasMore = strings.CutLast(path, ".") {
+		index, found = slices.BinarySearchFunc(jobs, path, compareName)
+	}
+	return index, found
 }
 
 func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []model.Diagnostic) {
