@@ -18,8 +18,6 @@ var (
 	// underscores in numbers, so remove them first.
 	typedPattern = regexp.MustCompile(`^(?i:|y|n|yes|no|on|off|true|false|null|~|<<|=|[-+]?\.(inf|nan)|` +
 		`[-+]?0[xob][-+,\da-f]+|[-+]?[\d,:]*\.?[\d,]*(e[-+]?\d+)?|\d{4}-[-+.:\dtz ]+)$`)
-	// syntaxPattern matches text that is not read as itself without quotes.
-	syntaxPattern = regexp.MustCompile("^[-?:,[\\]{}#&*!|>'\"%@` ]|^\\.\\.\\.|: | #|[: ]$")
 	// noBlockPattern matches text whose white space a literal block would lose or hide.
 	noBlockPattern = regexp.MustCompile(`^\s|[ \t](\n|$)|\n\n$`)
 )
@@ -142,11 +140,28 @@ func formatText(text, indent string) string {
 func formatString(text string) string {
 	needsEscape := func(r rune) bool { return !strconv.IsPrint(r) }
 	switch {
-	case strings.ContainsFunc(text, needsEscape), typedPattern.MatchString(strings.ReplaceAll(text, "_", "")):
+	case strings.ContainsFunc(text, needsEscape), isTyped(text):
 		return strconv.Quote(text) // YAML knows all of Go's escapes
-	case syntaxPattern.MatchString(text):
+	case hasSyntax(text):
 		return "'" + strings.ReplaceAll(text, "'", "''") + "'"
 	default:
 		return text
 	}
+}
+
+// isTyped reports whether text matches typedPattern. Most text is a word, which needs no slow match.
+func isTyped(text string) bool {
+	text = strings.ReplaceAll(text, "_", "")
+	const typedStarts = "0123456789+-.,:eE" // of all typed text that is longer than "false"
+	if len(text) > len("false") && !strings.Contains(typedStarts, text[:1]) {
+		return false
+	}
+	return typedPattern.MatchString(text)
+}
+
+// hasSyntax reports whether text, which must not be empty, is not read as itself without quotes.
+func hasSyntax(text string) bool {
+	first, last := text[:1], text[len(text)-1:]
+	return strings.Contains("-?:,[]{}#&*!|>'\"%@` ", first) || last == ":" || last == " " ||
+		strings.HasPrefix(text, "...") || strings.Contains(text, ": ") || strings.Contains(text, " #")
 }
