@@ -91,6 +91,23 @@ func (n *testNode) assertOutput(ref model.TargetRef, want string, gaps ...model.
 	}
 }
 
+func TestGapsAreFoundAsOutputGrows(t *testing.T) {
+	n := &testNode{apptest.NewStore(t, nil), t, commit.NewStateChangeNotifier()}
+	n.Activate(apptest.NewJob("slow"))
+	ref := n.startRunWithOutput(1)[0]
+	text := outputOf(0)
+	var gaps []model.OutputGap
+	for seq := uint64(2); seq < 8; seq += 2 {
+		n.assertOutput(ref, text, gaps...)
+		n.report(ref, model.Update{Kind: model.UpdateSkip, Seq: seq, SkippedBytes: seq})
+		gaps = append(gaps, model.OutputGap{Offset: int64(len(text)), Bytes: seq})
+		n.assertOutput(ref, text, gaps...)
+		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: seq + 1, Data: []byte("more")})
+		text += "more"
+	}
+	n.assertOutput(ref, text, gaps...)
+}
+
 func TestPackerPacksOldAndNewRuns(t *testing.T) {
 	// The clock in the bubble does not advance, so no round runs out of time.
 	synctest.Test(t, func(t *testing.T) {

@@ -238,12 +238,13 @@ func TestImportSaltpeter(t *testing.T) {
 	dir := t.TempDir()
 	const times = "min: 0, hour: 3, dom: '*', mon: '*', dow: '*', targets: a"
 	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | grep y | gzip}\n"+
-		"other.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
+		"other.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n"+
+		"other: {"+times+", command: x}\n")
 	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
 	for _, want := range []string{
 		"same  as before\n  old.yaml:1:76: warning: same.command: can succeed even if x fails",
 		"2026-11-24 03:00:00, 2026-11-25 03:00:00", "other.one  different\n  old.yaml:2", "bad  refused\n  old.yaml:3",
-		"3 jobs: 1 as before, 1 different, 1 refused",
+		"4 jobs: 2 as before, 1 different, 1 refused",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("stdout does not contain %q:\n%s%s", want, out, errs)
