@@ -153,7 +153,7 @@ func formatString(text string) string {
 func isTyped(text string) bool {
 	text = strings.ReplaceAll(text, "_", "")
 	const typedStarts = "0123456789+-.,:eE" // of all typed text that is longer than "false"
-	if len(text) > len("false") && !strings.Contains(typedStarts, text[:1]) {
+	if len(text) > len("false") && !strings.ContainsAny(text[:1], typedStarts) {
 		return false
 	}
 	return typedPattern.MatchString(text)
@@ -161,7 +161,6 @@ func isTyped(text string) bool {
 
 // hasSyntax reports whether text, which must not be empty, is not read as itself without quotes.
 func hasSyntax(text string) bool {
-	first, last := text[:1], text[len(text)-1:]
-	return strings.Contains("-?:,[]{}#&*!|>'\"%@` ", first) || last == ":" || last == " " ||
+	return strings.ContainsAny(text[:1], "-?:,[]{}#&*!|>'\"%@` ") || strings.ContainsAny(text[len(text)-1:], ": ") ||
 		strings.HasPrefix(text, "...") || strings.Contains(text, ": ") || strings.Contains(text, " #")
 }
