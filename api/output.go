@@ -57,7 +57,7 @@ func SplitAtGaps(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastC
 }
 
 // MarkGaps returns a copy of a chunk of output, with a marker line inserted wherever bytes are missing. Each marker
-// gives the number of missing bytes. The parameters are the same as for [SplitAtGaps].
+// states the number of missing bytes. The parameters are the same as for [SplitAtGaps].
 func MarkGaps(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) []byte {
 	var out []byte
 	for _, part := range SplitAtGaps(text, chunkOffset, gaps, isLastChunk) {

@@ -9,7 +9,7 @@ import (
 )
 
 // A scheduled start can be skipped, for example because the job is paused or still running. The history doesn't store
-// each skipped start. One [model.Skip] record stands for a series of consecutive starts that were skipped for the
+// each skipped start. One [model.Skip] record represents a series of consecutive starts that were skipped for the
 // same reason. It has only their count, and the times of the first and the last.
 
 // recentSkippedStarts returns the records of a job's skipped starts since the given time, oldest first. If there are

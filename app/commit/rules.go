@@ -16,7 +16,7 @@ import (
 
 // All members must apply the Raft log in the same way, even during a rolling upgrade. The state machine's behavior
 // therefore has numbered versions, called rules, and the cluster switches to a newer one by committing a command such
-// as fsm.Rules10. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
+// as fsm.Rules10. A field that needs newer rules has a "since" struct tag, which holds a command code and the name of
 // the feature. The functions in this file upgrade the rules before such a field is used.
 
 // upgradeFSMRulesIfNeeded upgrades the state machine's rules to a version that supports every field that is set in the

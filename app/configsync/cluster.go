@@ -63,7 +63,7 @@ func (c ClusterLeadership) MembersWithFiles(digest, activeDigest string) Members
 	}
 }
 
-// AnnounceFiles implements [Leadership]. It tells the cluster that this node has configuration files with the given
+// AnnounceFiles implements [Leadership]. It notifies the cluster that this node has configuration files with the given
 // digest.
 func (c ClusterLeadership) AnnounceFiles(ctx context.Context, digest string) error {
 	self := c.OwnRecord()

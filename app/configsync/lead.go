@@ -37,7 +37,7 @@ type Leadership interface {
 	// activeDigest identifies the active configuration. It is used to tell whether the files arrived after that
 	// configuration was activated.
 	MembersWithFiles(digest, activeDigest string) MembersWithSameFiles
-	// AnnounceFiles tells the cluster that this node has configuration files with this digest.
+	// AnnounceFiles notifies the cluster that this node has configuration files with this digest.
 	AnnounceFiles(ctx context.Context, digest string) error
 	// Activate makes the given files the active configuration. It returns scheduler.ErrNotLeading if the scheduler is
 	// still starting or is about to stop.

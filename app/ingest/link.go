@@ -33,14 +33,14 @@ func (l LeaderClient) Report(ctx context.Context, reports []model.Report) ([]mod
 	return peer.AskLeader[[]model.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
 
-// ReportLockRefusal tells the leader that a wrapper can't start its command, because another run holds the job's lock
-// on that machine.
+// ReportLockRefusal notifies the leader that a wrapper can't start its command, because another run holds the job's
+// lock on that machine.
 func (l LeaderClient) ReportLockRefusal(ctx context.Context, refusal model.LockRefusal) error {
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, refusal)
 	return err
 }
 
-// ReportHeartbeats tells the leader that the wrappers of the given targets have sent heartbeats. It also passes the
+// ReportHeartbeats notifies the leader that the wrappers of the given targets have sent heartbeats. It also passes the
 // targets to the Alive callback.
 func (l LeaderClient) ReportHeartbeats(ctx context.Context, refs []model.TargetRef) error {
 	l.OnHeartbeats(refs)

@@ -75,7 +75,7 @@ func (l *Leader) throttleReport(view *fsm.View, report *model.Report) (result co
 
 		if isNumbered {
 			result.cost += cost
-			numbersUsed := max(update.SeqSpan, 1) // a skip update can stand for several chunks
+			numbersUsed := max(update.SeqSpan, 1) // a skip update can represent several chunks
 			nextSeq = max(nextSeq, update.Seq+numbersUsed)
 			storedBytes += uint64(len(update.Data))
 		}

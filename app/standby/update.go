@@ -4,7 +4,7 @@ import "github.com/syscollective/saltpeter/internal/model"
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// ListUpdate tells the leader which standby wrappers have connected to one node, and which have disconnected.
+// ListUpdate reports to the leader which standby wrappers have connected to one node, and which have disconnected.
 type ListUpdate struct {
 	// Node is the ID of the node that sends the update.
 	Node string `cbor:"1,keyasint"`
@@ -42,7 +42,7 @@ type UpdateResponse struct {
 	KeepIdle bool `cbor:"2,keyasint,omitempty"`
 }
 
-// Dispatch tells one node to start a run's command through its standby wrappers. IDs and Targets are parallel lists:
+// Dispatch asks one node to start a run's command through its standby wrappers. IDs and Targets are parallel lists:
 // wrapper WrapperIDs[i] runs target Targets[i].
 type Dispatch struct {
 	Launch     model.LaunchID    `cbor:"1,keyasint"`

@@ -100,7 +100,7 @@ func (c *cli) classifyJobCompatibility(
 	return jobs, otherProblems
 }
 
-// findJobOfPath returns the index of the job that a key path such as "backup.env" lies in. jobs is sorted by name. A
+// findJobOfPath returns the index of the job that has a key path such as "backup.env". jobs is sorted by name. A
 // name may contain dots, so the longest name that fits wins.
 func findJobOfPath(jobs []jobCompatibility, path string) (index int, found bool) {
 	compareName := func(j jobCompatibility, name string) int { return strings.Compare(j.Name, name) }
